@@ -1,11 +1,12 @@
 """Work that outlives its node: durable and delayed calls, messages, jobs, cron schedules, timers and projections.
 
 A *task* is written once, with the state of the turn that requested it, and is then only removed. Every node stores all
-tasks. Calls and messages share one delivery core; jobs (`jobs`) have their own owners and slots, and share the lease,
-the retry decision and the dead letters.
+tasks. Calls and messages share one delivery core. Jobs (`jobs`) have their own owners and slots, but use the same
+lease, retry decision and dead letters. In this package a `Partition` is not a network partition: it is the list of due
+tasks for one target actor.
 
     task            `ScheduledCall`, `Partition`, and the `Source` protocol
-    scheduler       due times; routes changed entries to the parts
+    scheduler       due times; routes changed entries to the other components
     call_queue      the source of calls; `messages` has the source of messages
     ownership       which node runs a queue; `witnesses` confirms that an owner is missing
     dispatcher      in-flight limits and the start of tasks; `parking` holds the partitions that must wait
@@ -19,8 +20,8 @@ The normal life of a delayed call, which node A accepts and node B owns:
     every node      puts the call into its actor's partition when the voters' clock reaches its due time
     B ──► voters    renews its lease twice per second (`replication.quorum.lease`)
     B ──► voters    once per queue: writes its name into the queue's register, then catches up
-    B ──► host      runs the turn; an opaque state pins the task (`turns.task_pins`)
-    B               removes the call, together with others that ended within 20 ms, and replicates that
+    B ──► host      runs the turn; an opaque state records the task as applied (`turns.task_pins`)
+    B               removes the call, batched with calls that ended within 20 ms, and replicates the removal
     other nodes     drop the call from their partitions; they have done no other work for it
 
 `docs/concepts/guarantees.md` has the contract, and `tests/simulation/durable_work_model.py` models its rules.

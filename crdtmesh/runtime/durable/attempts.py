@@ -4,9 +4,9 @@ Attempts are counted in the owner's memory, because a write that is concurrent w
 task back. The count therefore restarts when the owner changes or restarts.
 
 When a host dies with several tasks in flight, any of them may be the cause, so none is charged an attempt. A task that
-sees this happen twice becomes a *suspect*, and a node runs one suspect at a time. A death is charged to the only task,
-or the only suspect, that was in flight. Suspicion begins at the second death so that an ordinary crash does not make
-thousands of tasks run one after the other.
+is in flight during two such deaths becomes a *suspect*, and a node runs one suspect at a time. A death counts as an
+attempt of a task only if that task was the only task, or the only suspect, in flight. Suspicion begins at the second
+death so that an ordinary crash does not make thousands of tasks run one after the other.
 """
 
 from collections import Counter, OrderedDict
@@ -22,7 +22,10 @@ SUSPECT_LOSSES: Final = 2
 
 
 def culprit_among(are_suspects: Sequence[bool]) -> int | None:
-    """Returns the position of the only task, or of the only suspect, that a dead host had; None if there is none."""
+    """Picks the task to blame for a host's death: the only task in flight, or else the only suspect.
+
+    Returns the task's position in the sequence, or None if no single task can be blamed.
+    """
     if len(are_suspects) == 1:
         return 0
     return are_suspects.index(True) if are_suspects.count(True) == 1 else None
@@ -36,7 +39,7 @@ class Failures:
         losses: how many hosts died while it was in flight.
         reason: how its last execution failed.
         retry_ns: when its pause ends; 0 if it is not pausing.
-        is_transient: its last failure was transient, so a change of the hosts ends the pause.
+        is_transient: its last failure was transient, so the pause ends early if a host connects or leaves.
     """
 
     __slots__ = ("attempts", "is_transient", "losses", "partition", "reason", "retry_ns", "task")
@@ -88,7 +91,7 @@ class Attempts:
                 del self._by_actor[failures.task.actor]
 
     def is_suspect(self, key: EntryKey) -> bool:
-        """Whether a task may be what kills hosts."""
+        """Whether a task is suspected of crashing its hosts."""
         failures = self._failures.get(key)
         return failures is not None and failures.losses >= SUSPECT_LOSSES
 
@@ -98,7 +101,7 @@ class Attempts:
         return None if position is None else lost[position]
 
     def pause(self, failures: Failures, until_ns: int) -> None:
-        """Makes `due` return a task at this time."""
+        """Pauses a task until `until_ns`, after which `due` returns it."""
         failures.retry_ns = until_ns
         heappush(self._pauses, (until_ns, failures.task.key))
 
@@ -126,7 +129,7 @@ class Attempts:
         return self._pauses[0][0] if self._pauses else None
 
     def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:
-        """Checks the next few tasks in turn, and forgets those that another node has ended."""
+        """Checks up to `most` tasks, round-robin, and forgets the tasks that another node has ended."""
         for _ in range(min(most, len(self._failures))):
             key = next(iter(self._failures))
             self._failures.move_to_end(key)

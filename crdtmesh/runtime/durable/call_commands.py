@@ -41,10 +41,11 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.work_counts import WorkCount
 
-# A node that does not answer by then is left out of the list.
+# The timeout of a request to a peer. A peer that does not respond in time is left out of the list.
 PEER_TIMEOUT_MS: Final = 2_000
 
-# Prefixes of requests to other nodes. An older node reads such a request as the id of an unknown projection.
+# Prefixes of requests to other nodes. An older node takes such a request for an unknown projection's id, and only
+# returns its usual report.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -153,7 +154,10 @@ class CallCommands:
         received("", self._list.local_report().encode() if self._scheduler.projections.retry(name) else b"")
 
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
-        """Drops the task, dead letter, schedule, gap or stuck event with this id. Replies STATE_UNCHANGED if none."""
+        """Drops the task, dead letter, schedule, projection gap or stuck event with this id.
+
+        The reply is STATE_UNCHANGED if the id is unknown.
+        """
         if (turn := self._admit(caller, call_id)) is None:
             return
         if self.drop_job(turn, name):
@@ -182,19 +186,20 @@ class CallCommands:
         return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
 
     def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
-        # An older node skips nothing, and answers with its stuck events, which are waiting.
+        # Only a RUNNING row confirms the skip. An older node skips nothing, and lists its stuck events as WAITING.
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
     def cancel(
         self, caller: CallerId, call_id: int, system: str, name: str, forbids: Callable[[ActorAddress, str], str]
     ) -> None:
-        """Cancels the call that its caller gave this id; see `cancellation`.
+        """Cancels a call by its caller-assigned id; see `cancellation`.
 
         The reply is STATE_UNCHANGED if no such call is waiting, because it has started, has ended or never existed.
 
         Args:
-            forbids: returns why the client may not call this action, and so may not cancel its calls; empty if it may.
+            forbids: returns why the client may not call an action, or an empty string if it may. A client may cancel
+                only the calls that it could make.
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
@@ -208,7 +213,10 @@ class CallCommands:
     def _withhold_everywhere(
         self, system: str, name: str, expected: Sequence[str], done: Callable[[Sequence[ListedCall]], None]
     ) -> None:
-        """Calls `done` with every node's rows, once each node that answers withholds the calls or has started them."""
+        """Asks all linked nodes not to start the calls with this id, then passes their rows to `done`.
+
+        If a node has not received one of the calls yet, all nodes are asked once more with the stored ids (`expected`).
+        """
         own = self._withhold(system, name, expected)
 
         def reported(theirs: Sequence[ListedCall], peers: int) -> None:
@@ -246,9 +254,9 @@ class CallCommands:
         self._scheduler.cancellation.remove([key for name in names for key in self._scheduler.index.keys(name)])
 
     def _ask_all(self, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
-        """Sends a request to all linked nodes. After each has answered or timed out, `done` gets the rows.
+        """Sends a request to all linked nodes, and calls `done` after each has responded or timed out.
 
-        Its second argument is the number of nodes that have answered.
+        `done` gets the rows of all responses, and the number of nodes that responded.
         """
         rows = LocalCallReport([], {}).rows
         awaited, answered = 1 + len(self._routes.reachable), 0

@@ -1,6 +1,6 @@
 """An index of stored calls by id and by target, for lists, counts and cancellation.
 
-Keys are decoded lazily, so a call that completes at once is never indexed. The scheduler works off a long backlog in
+Calls are decoded lazily, so a call that completes at once is never indexed. The scheduler indexes a large backlog in
 slices, so that the first lookup after a start does not decode every call in one loop iteration.
 """
 
@@ -41,7 +41,7 @@ class CallIndex:
         self._find = find
         self._pending: dict[EntryKey, None] = dict.fromkeys(keys)
         self._calls: dict[EntryKey, Indexed] = {}
-        # Recent values of `_calls`. Most calls have the same target as others, and share the objects that name it.
+        # Interns recent values of `_calls`, which saves memory because many calls have the same target.
         self._shared: dict[Indexed, Indexed] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
@@ -83,12 +83,12 @@ class CallIndex:
                     self._by_id[name] = (*self._by_id.get(name, ()), key)
 
     def keys(self, name: str) -> tuple[EntryKey, ...]:
-        """Returns the calls with this id, which is either `id_of` their key or the id that their caller gave."""
+        """Returns the keys of the calls whose stored id (`id_of`) or caller-assigned id is `name`."""
         self.work_off(len(self._pending))
         return self._by_id.get(name, ())
 
     def named(self, system: str, call_id: str) -> list[EntryKey]:
-        """Returns the calls to actors of a system that their callers gave this id."""
+        """Returns the keys of the calls in an actor system that have this caller-assigned id."""
         found = [(key, self._calls[key]) for key in self.keys(call_id)]
         return [key for key, indexed in found if indexed.call_id == call_id and indexed.actor.system == system]
 
@@ -104,12 +104,12 @@ class CallIndex:
 
 
 def id_of(key: EntryKey) -> str:
-    """Returns the id of a stored task that is the same on every node: a job's own id, or 12 hexadecimal digits."""
+    """Returns a task's stored id: the job id, or else a 12-digit hash of its key. It is the same on every node."""
     return job_in(key) or hashed_id(*key)
 
 
 def hashed_id(*names: str) -> str:
-    """Returns 12 hexadecimal digits that stand for these names."""
+    """Returns a hash of these names as 12 hexadecimal digits."""
     return blake2b("\0".join(names).encode(), digest_size=_ID_BYTES).hexdigest()
 
 

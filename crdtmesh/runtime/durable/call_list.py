@@ -42,17 +42,20 @@ REPORTED_ROWS_MAX: Final = 1_000
 # For a larger argument, only its size is listed.
 ARGUMENT_BYTES_MAX: Final = 1_024
 
-# The whole list is one value, which has 3 MiB at most.
+# The size limit of a list. The list is sent as one value, and a value is limited to 3 MiB.
 LISTED_BYTES_MAX: Final = 2 << 20
 
 # The size of a row without its strings and its argument.
 _ROW_BYTES: Final = 64
 
 MESSAGES_LISTED_MAX: Final = 1_000
-"""Only the oldest messages are listed. There may be hundreds of thousands, and the oldest show what is wrong."""
+"""How many of the oldest messages are listed. There may be hundreds of thousands, but the oldest reveal a problem."""
 
 SHOWN_MS_MAX: Final = 253_370_764_800_000
-"""The start of the year 9999. Earlier releases stored later due times, which clients cannot convert to a date."""
+"""The latest due time that is shown: the start of the year 9999.
+
+Earlier releases stored later due times, which clients cannot convert to a date.
+"""
 
 
 class ListedCall(NamedTuple):
@@ -87,7 +90,7 @@ class LocalCallReport(NamedTuple):
     attempts: dict[str, tuple[bool, str, int]]
 
     def encode(self) -> bytes:
-        """The payload that `read_report` reads."""
+        """Encodes the report for another node, which decodes it with `read_report`."""
         return values.encode([self.rows, self.attempts])
 
 
@@ -108,7 +111,7 @@ def read_report(payload: bytes) -> LocalCallReport:
 
 
 class Selection(NamedTuple):
-    """Which rows to list; an empty text matches everything.
+    """A filter for the rows of a list. An empty field matches everything.
 
     Attributes:
         actor: `system/name` of an actor or of a template.
@@ -134,7 +137,7 @@ class CallList:
     """Builds the lists and counts of one node.
 
     Attributes:
-        runs_apart: whether the job whose call is stored under a key is running.
+        runs_apart: takes the key of a job's call, and returns whether that job is running.
     """
 
     def __init__(
@@ -173,9 +176,10 @@ class CallList:
     def rows(
         self, count: int, report: LocalCallReport, selection: Selection = EVERYTHING
     ) -> tuple[list[ListedCall], int]:
-        """Returns up to `count` selected rows, as many as fit into a reply, and how many rows are selected.
+        """Returns one page of the selected rows, and the total number of selected rows.
 
-        The latest dead letters come first, then the work that is due next. Only the rows up to the last are decoded.
+        A page has at most `count` rows, and fewer if they would not fit into a reply. The latest dead letters come
+        first, then the work that is due next. Calls after the end of the page are not decoded.
         """
         dead = self._dead_keys(selection)
         first, end = selection.offset, selection.offset + count
@@ -278,7 +282,7 @@ class CallList:
             )
 
     def _gap_rows(self) -> Iterator[ListedCall]:
-        """Yields the events that projections have missed."""
+        """Yields a row for each gap: a range of events that a projection has missed."""
         for actor, gaps in self._projections.gaps.by_actor.items():
             for name, gap in gaps.items():
                 source, reason = str(address_of(actor.system, gap.source or gap.followed)), gap.describe(actor.system)
@@ -328,7 +332,7 @@ def _fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
 
 
 def row_of(call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
-    """Returns the row of a task; `key` is the entry that holds it, which for a dead letter is not `call.key`."""
+    """Returns the row of a task. `key` is the entry that holds the task: `call.key`, or the key of its dead letter."""
     by = call.about.by or ("" if call.caller is None else str(call.caller))
     return ListedCall(
         *(call.call_id or id_of(key), call.about.kind, phase, *call.actor, call.action, min(at_ms, SHOWN_MS_MAX)),

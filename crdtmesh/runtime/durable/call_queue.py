@@ -1,4 +1,4 @@
-"""The source of durable and delayed calls: the calls that are due, in one ready queue for each target."""
+"""The dispatcher's `Source` of durable and delayed calls. It queues the due calls of each target actor."""
 
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
@@ -39,7 +39,8 @@ class CallQueue:
     """The due calls of all targets. Every node holds them, but only a call's owner does further work for it.
 
     Attributes:
-        by_action: by actor or template and action, the due calls and since when each has waited, oldest first.
+        by_action: maps (actor or template, action) to the due calls, oldest first. Each call has the time at which it
+            began to wait.
     """
 
     def __init__(self, kernel: Kernel, calls: ScheduledCalls) -> None:
@@ -119,7 +120,7 @@ class CallQueue:
             call = self._calls.find(key) if key in self._due and key not in self._taken else None
             if call is None:
                 continue
-            if due_ms > now_ms:  # it became due by a wrong clock, which the voters' readings have corrected since
+            if due_ms > now_ms:  # a wrong clock made it due, and the voters' clock has since corrected that
                 self.remove(key)
                 self._calls.note(due_ms, key)
             elif only_own and not self._is_own(key):
@@ -130,7 +131,7 @@ class CallQueue:
         return found
 
     def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
-        """See `Source`. Calls go wherever their actor runs."""
+        """See `Source`. A call needs no routing metadata, because it goes wherever its actor runs."""
         return {}
 
     def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:

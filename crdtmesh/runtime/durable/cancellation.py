@@ -1,12 +1,14 @@
-"""Cancelling calls by the id that their caller gave, from a client and from a turn.
+"""Cancels calls by their caller-assigned id, at the request of a client or of a turn.
 
 A call that is far from due is simply removed. Otherwise its owner may be about to start it, so the node first asks all
-linked nodes to *withhold* the call. Each node reports whether it has started the call, and if none has, it is removed.
-A node that has not received the call yet might start it on arrival, so then all nodes are asked again, with the call's
-stored id. An unreachable node cannot be asked, so cancelling is best effort during a partition.
+linked nodes to *withhold* the call, that is, not to start it. Each node reports whether it has started the call, and if
+no node has, the call is removed. A node that has not received the call yet might start it on arrival, so in that case
+all nodes are asked again, this time with the call's stored id (`id_of`). An unreachable node cannot be asked, so
+cancelling is best effort during a partition.
 
 A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
-the turn does. The node that wrote it carries it out at once, and any other node does if it is still there later.
+the turn does. The node that wrote the cancellation executes it at once. If the cancellation is still stored after a
+pause, any other node executes it.
 """
 
 from collections.abc import Iterable
@@ -23,7 +25,10 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import cancelled_keys
 
 FAR_MS: Final = 5_000
-"""A call that is due later than this cannot have started on any node, and its removal has time to replicate."""
+"""A call due more than this far in the future is removed without asking other nodes.
+
+It cannot have started on any node, and its removal has time to replicate.
+"""
 
 
 class Cancellation:
@@ -43,10 +48,10 @@ class Cancellation:
         return [call for call in map(self._calls.find, keys) if call is not None]
 
     def withhold(self, system: str, call_id: str, expected: Iterable[str]) -> list[tuple[ScheduledCall, bool]]:
-        """Keeps the calls with this id from starting here. Returns each with whether it has started here.
+        """Keeps the calls with this id from starting here. Returns (call, has already started here) pairs.
 
         Args:
-            expected: the `id_of` calls that other nodes store under this id, and that may still arrive here.
+            expected: the stored ids (`id_of`) of matching calls that other nodes have, and that may still arrive here.
         """
         self._dispatcher.withhold_ids(expected)
         calls = [call for call in map(self._calls.find, self._index.named(system, call_id)) if call is not None]
@@ -54,7 +59,7 @@ class Cancellation:
         return [*found, *[(call, True) for call in self._dispatcher.recently_ended(system, call_id)]]
 
     def remove(self, keys: Iterable[EntryKey]) -> None:
-        """Removes the tasks that are still stored. A handler that has started goes on, and is not retried.
+        """Removes the tasks that are still stored. A handler that has started keeps running, and is not retried.
 
         Raises:
             ReplicationError: the node is read-only.
@@ -63,7 +68,7 @@ class Cancellation:
             self._calls.clear(key, wall_ms=self._kernel.wall_ms)
 
     def carry_out(self, request: ScheduledCall) -> None:
-        """Carries out the cancellation that a turn has stored, then removes it."""
+        """Executes a cancellation that a turn has stored: removes the calls that it names, then the request."""
         with suppress(ReplicationError):  # another node does it
             calls = [call for call in map(self._calls.find, cancelled_keys(request.payload)) if call is not None]
             self.remove([*[call.key for call in calls if call.call_id], request.key])

@@ -1,4 +1,8 @@
-"""The end of a task: its removal in a batch, the reply call of a message, or its dead letter."""
+"""Finishes tasks: removes successful tasks in batches, dead-letters failed tasks, and stores replies to messages.
+
+An opaque state *pins* each task that it has applied, so that the task cannot run twice (`turns.task_pins`). The pin is
+released once a majority has confirmed the task's removal.
+"""
 
 from collections.abc import Hashable, Sequence
 from contextlib import suppress
@@ -21,14 +25,14 @@ from crdtmesh.runtime.turns.task_pins import TaskPins, pin_of
 
 CLEAR_BATCH_NS: Final = 20_000_000
 CLEAR_BATCH_MAX: Final = 64
-"""Tasks that complete within this time share one event. If the node is killed before that, they run again."""
+"""A batch of removals is written after this time or at this size. If the node dies first, its tasks run again."""
 
 CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
 """How long a removal may take to reach a majority. After that its task stays pinned (`turns.task_pins`)."""
 
 
 class Completions:
-    """Writes the ends of tasks."""
+    """Writes the removals, dead letters and reply calls of finished tasks."""
 
     def __init__(self, kernel: Kernel, calls: ScheduledCalls, dead_letters: DeadLetters, pins: TaskPins) -> None:
         self._kernel = kernel
@@ -37,7 +41,7 @@ class Completions:
         self._pins = pins
         self._batch: list[ScheduledCall] = []
         self._batch_ns = 0
-        # For the tasks of the batch that are pinned: the state that holds the pin.
+        # Maps each pinned task in the batch to the state that holds its pin.
         self._pinned: dict[EntryKey, EntryKey] = {}
         self._confirming: dict[Hashable, list[tuple[EntryKey, bytes]]] = {}
         self._tickets = 0
@@ -95,7 +99,7 @@ class Completions:
         return self._batch_ns if self._batch else None
 
     def _reply(self, task: ScheduledCall, answer: CallFailure | str, payload: bytes) -> None:
-        """Stores the call of the publisher's reply action, if the task is a message that has one.
+        """Stores a call to the publisher's reply action, if the task is a message that names such an action.
 
         The call is stored before the message is removed. If the node stops in between, it is stored twice under one
         operation id.

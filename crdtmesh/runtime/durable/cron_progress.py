@@ -1,7 +1,7 @@
 """Cron buckets: the progress of many schedules in one linearizable register.
 
-Ten thousand schedules can be due at the same moment, and a register for each would take ten thousand agreements. The
-schedules of an actor and its instances therefore share `CRON_BUCKETS` registers, and one write claims the due
+Ten thousand schedules can be due at the same moment, and a register for each would take ten thousand consensus rounds.
+The schedules of an actor and its instances therefore share `CRON_BUCKETS` registers, and one write claims the due
 occurrences of a whole bucket.
 
     key      state key of the declared actor, CRON_MARK, number of the bucket
@@ -51,7 +51,7 @@ def actor_of(key: EntryKey) -> ActorAddress:
 
 
 def name_in_bucket(schedule: EntryKey) -> bytes:
-    """The name of a schedule in its bucket."""
+    """Returns the hash under which a bucket stores a schedule's progress."""
     return blake2b(schedule.key.encode(), digest_size=_NAME_BYTES).digest()
 
 
@@ -68,7 +68,10 @@ def is_bucket(key: EntryKey) -> bool:
 
 
 def proposer_of(bucket: EntryKey) -> ActorAddress:
-    """Returns an address whose owner writes a bucket. This spreads an actor's buckets over the nodes that host it."""
+    """Returns a synthetic address whose owner is the node that writes a bucket.
+
+    Each bucket has a different address, which spreads an actor's buckets over the nodes that host the actor.
+    """
     actor = actor_of(bucket)
     return ActorAddress(bucket.system, bucket.key.rpartition(SEPARATOR)[2], actor.name)
 

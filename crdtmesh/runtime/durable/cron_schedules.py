@@ -1,16 +1,19 @@
-"""Cron schedules: calls at the times of an expression, once in the mesh.
+"""Cron schedules: makes a call at each occurrence of a cron expression, once in the whole mesh.
 
-A schedule is a linearizable register, and so is its progress (`cron_progress`). A node *claims* the due occurrences of
-a bucket by one compare-and-set, which advances their progress and holds their calls as outbox calls. From there the
-dispatcher runs them like any durable call.
+A schedule is a linearizable register, and so is its progress (`cron_progress`). The progress of many schedules shares
+one register, a *bucket*. A node *claims* a bucket's due occurrences with one compare-and-set, which advances their
+progress and stores their calls as outbox calls. From there the dispatcher runs them like any durable call.
 
-- The compare-and-set is the ownership. The hash only proposes a node, and two proposers cannot both succeed.
-- Only a current node claims, and it uses the voters' median clock. A minority claims nothing, and reports that.
-- Of missed occurrences the latest is claimed. An occurrence gets no call while the previous call has not ended.
+- The compare-and-set decides which node gets an occurrence. The rendezvous hash only proposes a node, and two proposers
+  cannot both succeed.
+- A node claims only while it holds its lease, and it uses the voters' median clock. A node in a minority claims
+  nothing, and reports the problem.
+- If several occurrences were missed, only the latest is claimed. An occurrence gets no call if the previous call has
+  not ended yet.
 - Progress that is more than `AHEAD_MS_MAX` in the future was written by a wrong clock, and is ignored.
 
-A schedule is identified by its actor, action, expression and zone, so ten hosts that declare it share one. The actor's
-owner creates the declared schedules, and removes those that are no longer declared.
+A schedule is identified by its actor, action, expression and zone, so ten hosts that declare it share one schedule. The
+actor's owner creates the declared schedules, and removes the schedules that are no longer declared.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -48,7 +51,8 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, place_of
 from crdtmesh.runtime.state.linearizable_registers import found_in
 
-# Buckets that are claimed at the same time, and the limits of one claim. A claim takes two rounds to the voters.
+# The most buckets that are claimed at once, and the most calls and payload bytes in one claim. A claim takes two rounds
+# to the voters.
 BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
@@ -71,7 +75,7 @@ class _CachedSchedule:
         value: the stored bytes.
         schedule: decoded, with its progress in `last_ms`.
         created_ms: the stored time of its creation.
-        reset_ms: when this node found one of its times to be in the future; 0 if none is.
+        reset_ms: when this node found the creation time or the progress to be in the future; 0 if neither is.
         due_ms: its next occurrence.
     """
 
@@ -112,9 +116,9 @@ class CronSchedules:
     """All schedules, and the claims of this node.
 
     Args:
-        schedules: has the heap of due times, and the calls of the occurrences.
+        schedules: holds the heap of due times, and the calls of the occurrences.
         workflows: writes linearizable registers.
-        owns: returns whether the hash proposes this node for an actor.
+        owns: returns whether the rendezvous hash proposes this node for an actor.
         is_offered: returns whether any node has a host of an actor.
 
     Attributes:
@@ -137,7 +141,7 @@ class CronSchedules:
         self._is_offered = is_offered
         self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
         self._buckets: dict[EntryKey, _Bucket] = {}
-        # Buckets that have due occurrences or unrelayed calls, those that wait for the lease, and those in flight.
+        # Buckets by stage: with due occurrences or unrelayed calls, waiting for the lease, and being claimed.
         self._ready: dict[EntryKey, None] = {}
         self._waiting: dict[EntryKey, None] = {}
         self._taking: set[EntryKey] = set()
@@ -158,7 +162,7 @@ class CronSchedules:
         return (known.schedule for found in list(self._known.values()) for known in list(found.values()))
 
     def find(self, key: EntryKey) -> CronSchedule | None:
-        """The schedule under a key; None when it has ended."""
+        """Returns the schedule under a key, or None if it has ended."""
         known = self._find(key)
         return None if known is None else known.schedule
 
@@ -217,10 +221,10 @@ class CronSchedules:
             self._schedules.note(due_ms, key)
 
     def _last_ms(self, known: _CachedSchedule, taken: CronProgress) -> int:
-        """Returns the time after which a schedule's next occurrence is, ignoring times that a wrong clock wrote."""
+        """Returns the time from which to search for the next occurrence. Times from a wrong clock are ignored."""
         now_ms, times = self._kernel.agreed_ms, [known.created_ms, taken.last_ms]
         if 0 < taken.last_ms <= now_ms < known.created_ms:
-            times = [taken.last_ms]  # it has run since its reset, and must not pause when its creation time comes near
+            times = [taken.last_ms]  # it has run since its reset, so its future creation time must not pause it
         valid = [each for each in times if not self._is_ahead(each)]
         known.reset_ms = 0 if valid == times else min(known.reset_ms or now_ms, now_ms)
         return max([*valid, known.reset_ms])
@@ -250,7 +254,7 @@ class CronSchedules:
         return self._kernel.keeps_work and (self._kernel.records_owners or not times.is_interval)
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Creates the declared schedules of an actor that this node owns, and removes those no longer declared."""
+        """Creates the declared schedules of an actor that this node owns, and removes undeclared schedules."""
         wanted = {}
         for action, times in definition.crons:
             schedule = CronSchedule(definition.address, action, times, last_ms=self._kernel.agreed_ms)
@@ -369,7 +373,7 @@ class CronSchedules:
         self._waiting.clear()
 
     def _put_off(self, bucket: _Bucket) -> None:
-        """Leaves due occurrences to another node, or until their actor has a host, and checks them again later."""
+        """Postpones a bucket's due occurrences, because another node should claim them or their actor has no host."""
         due, bucket.due = bucket.due, {}
         for key in due:
             self._schedules.again(key, now_ns=self._kernel.now_ns)
@@ -384,7 +388,7 @@ class CronSchedules:
         ticks: dict[EntryKey, CronSchedule] = {}
         outbox_calls: list[DurableCall] = []
         size_bytes = 0
-        # Outbox calls of another node are relayed first, by a write that changes nothing.
+        # If the bucket still holds unrelayed outbox calls, nothing is claimed. A no-op write relays those calls first.
         while bucket.due and not inside and len(outbox_calls) < TICKS_MAX and size_bytes < TICKS_BYTES_MAX:
             schedule_key = next(iter(bucket.due))
             del bucket.due[schedule_key]

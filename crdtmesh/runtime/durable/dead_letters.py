@@ -1,7 +1,8 @@
 """Dead letters: tasks that have failed for the last time. They are stored for a week, with the reason.
 
 One event removes the task and writes its dead letter in the same shard (`replication.state.durable_calls`), so a task
-is never lost in between. `retry` reverses that in one event, and the task runs again under its operation id.
+is never lost in between. `retry` turns the dead letter back into a task, also in one event, and the task runs again
+under its operation id.
 """
 
 from collections.abc import Iterator, Sequence
@@ -48,7 +49,7 @@ class DeadLetters:
     """The dead letters of all nodes.
 
     Attributes:
-        index: finds them by id.
+        index: finds dead letters by id.
     """
 
     def __init__(self, replica: Replica) -> None:

@@ -1,8 +1,11 @@
 """The dispatcher: starts due calls and messages within the in-flight limits, and retries those that fail.
 
-It takes tasks from a `Source` when `Ownership` permits it, and knows no stored format. Events drive it: a source has
-new tasks, a task ends, or the lease, the hosts or a queue's register change. A sweep with a fixed budget per second
+It takes tasks from a `Source` when `Ownership` permits it, and knows no stored format. It reacts to events: a source
+gets new tasks, a task ends, or the lease, the hosts or a queue's owner change. A sweep with a fixed budget per second
 covers conditions that depend on time alone, and any missed wake-up.
+
+A *partition* is the list of due tasks for one target actor. A *queue* is the unit of ownership, and contains one or
+more partitions. A *suspect* is a task that may be crashing its hosts (`attempts`).
 """
 
 from collections import Counter, deque
@@ -35,8 +38,8 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
 
-# Both are far below the capacity of a mailbox and of a node, so any number of tasks may be due at the same moment
-# without being refused.
+# The most tasks in flight for one actor, and in total. Both limits are far below the capacity of a mailbox and of a
+# node, so no task is refused, however many become due at once.
 IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
@@ -50,7 +53,7 @@ WITHHOLD_NS: Final = 5_000_000_000
 """How long a task does not start after another node has asked to cancel it."""
 
 RECENT_MAX: Final = 1_024
-"""How many completed calls with a caller's id are remembered.
+"""How many completed calls with a caller-assigned id are remembered.
 
 A node that has not received a call's removal yet may try to cancel it, and must learn that it has already run.
 """
@@ -68,7 +71,7 @@ class _Run:
 
     Attributes:
         number: the number of its call; 0 if the call has not started or has ended.
-        pinned_in: the opaque state that pins the task; None for other targets.
+        pinned_in: the opaque state that records the task as applied (`turns.task_pins`); None for other targets.
         result: the payload of its reply, if that is needed.
     """
 
@@ -88,7 +91,7 @@ class _Run:
 
 
 class _Lane:
-    """The number of an actor's tasks in flight, and its partitions that wait for one of them to end."""
+    """Counts an actor's tasks in flight, and lists its partitions that wait for free capacity."""
 
     __slots__ = ("blocked", "count")
 
@@ -98,7 +101,7 @@ class _Lane:
 
 
 class Dispatcher:
-    """Runs the calls and messages that are this node's to run.
+    """Runs the calls and messages that this node is responsible for.
 
     Args:
         sources: the source for each kind of partition.
@@ -137,14 +140,14 @@ class Dispatcher:
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
-        # The tasks from their start until their end is written, and how many of them each queue has.
+        # The tasks that have started and whose completion is not written yet, and their number for each queue.
         self._runs: dict[EntryKey, _Run] = {}
         self._busy: Counter[str] = Counter()
-        # Tasks whose host died in this loop iteration; the suspect in flight, and the suspects that wait for it.
+        # Tasks whose host died in this loop iteration; the suspect in flight, and the suspects queued after it.
         self._lost: list[tuple[_Run, CallFailure]] = []
         self._suspect: EntryKey | None = None
         self._suspects: deque[_Run] = deque()
-        # Until when tasks must not start, by `id_of` their keys.
+        # Maps a task's stored id (`id_of`) to the time until which the task must not start.
         self._withheld: dict[str, int] = {}
         self._recent: deque[ScheduledCall] = deque(maxlen=RECENT_MAX)
         self._lease_seen = LeaseState.WAITING, -1
@@ -154,11 +157,11 @@ class Dispatcher:
     # --- for lists and cancellation
 
     def __iter__(self) -> Iterator[ScheduledCall]:
-        """The tasks that have started and whose end is not written yet."""
+        """Yields the tasks that have started and whose completion is not written yet."""
         return (run.task for run in self._runs.values())
 
     def is_running(self, key: EntryKey) -> bool:
-        """Whether a task has started and its end is not written yet."""
+        """Whether a task has started and its completion is not written yet."""
         return key in self._runs
 
     def withhold(self, key: EntryKey) -> bool:
@@ -169,7 +172,7 @@ class Dispatcher:
         return True
 
     def withhold_ids(self, ids: Iterable[str]) -> None:
-        """Keeps the tasks with these `id_of` from starting for `WITHHOLD_NS`, even if they have not arrived yet."""
+        """Keeps the tasks with these stored ids from starting for `WITHHOLD_NS`, even if they have not arrived yet."""
         now_ns = self._kernel.now_ns
         self._withheld = {each: until_ns for each, until_ns in self._withheld.items() if until_ns > now_ns}
         self._withheld.update(dict.fromkeys(ids, now_ns + WITHHOLD_NS))
@@ -236,7 +239,7 @@ class Dispatcher:
         return probed
 
     def settle(self) -> bool:
-        """Handles lost hosts, writes completions, and uses freed capacity. Returns True if `next_ns` may differ."""
+        """Handles lost hosts, writes completions, and uses freed capacity. Returns True if `next_ns` may change."""
         if self._lost:
             self._charge_losses()
         written = self._completions.flush(is_urgent=self._router.is_draining or not self._in_flight)
@@ -298,7 +301,7 @@ class Dispatcher:
     def _admit(self, run: _Run) -> None:
         key = run.task.key
         if key in self._runs:
-            return  # it was removed and stored again while it ran, and the end of that run decides
+            return  # it was removed and stored again while running; the running attempt decides its outcome
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
         if withheld_ns > self._kernel.now_ns:
             self.attempts.pause(self.attempts.of(run.partition, run.task), withheld_ns)
@@ -373,7 +376,7 @@ class Dispatcher:
         elif answer.code is ErrorCode.HOST_LOST:
             self._lost.append((run, answer))
         else:
-            # An unknown outcome without a majority says nothing about the task.
+            # An unknown outcome is not counted as an attempt if the target needs a majority and this node has none.
             is_excused = answer.outcome is Outcome.UNKNOWN and run.queue.needs_majority
             self._failed(run, answer, is_charged=not is_excused or self._kernel.lease.is_current)
 
@@ -393,7 +396,7 @@ class Dispatcher:
             self._suspect = None
 
     def _release(self, run: _Run) -> None:
-        """Forgets a task that has ended, or that pauses. Its queue may change owners once it has no others."""
+        """Forgets a task that has ended or is paused. A queue may change owners once its last task is released."""
         name = run.queue.name
         del self._runs[run.task.key]
         self._busy[name] -= 1

@@ -1,8 +1,8 @@
 """Outbox relay: moves durable calls out of an opaque state, once a majority has confirmed the value that holds them.
 
 One replication event removes a call from the value and creates its companion entry, where the scheduler finds it. The
-turn that requested the call waits until a majority has that event; a turn that only saw the value does not wait. Calls
-that were confirmed in the same loop iteration share a write, up to the limit of one event.
+turn that requested the call waits until a majority has that event; a turn that only read the value does not wait. Calls
+that were confirmed in the same loop iteration are moved together, as many as fit into one event.
 
 A preempted activation relays nothing. Its successor finds the calls in the value that it adopts, and relays them when
 its first turn is confirmed. `InDoubtWrites` then replies to the waiting callers.

@@ -1,6 +1,7 @@
 """Decides which tasks a node may run without a majority: the tasks that were submitted at this node.
 
-A task that was written under a ballot belongs to no node. Another node may adopt the same value and relay the task too.
+A task that was written under a ballot belongs to no node, because another node may adopt the same value and relay the
+task too.
 """
 
 from crdtmesh.crdts.core.dots import Dot
@@ -11,9 +12,9 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 
 
 def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
-    """Whether a task was submitted at this node, in this or an earlier run.
+    """Whether a task was submitted at this node, even if the node has restarted since.
 
-    A task that was written under a ballot counts only if no majority can form without this node.
+    A task that was written under a ballot is this node's own only if no majority can form without this node.
 
     Args:
         key: the entry that holds the task.

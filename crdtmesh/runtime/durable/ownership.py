@@ -1,19 +1,21 @@
 """Ownership of queues: which node runs the durable calls and messages of an actor.
 
 An actor's tasks form one *queue*. A template's instances share `BUCKETS` queues. Each queue has a linearizable
-register that names its owner. The rendezvous hash only proposes owners, so work that is running stays where it is when
-members change:
+register that names its owner. The rendezvous hash only *proposes* an owner, so running work stays where it is when
+members change. The register changes in three ways:
 
     acquire    the proposed node, or the node that the register names, writes its name by compare-and-set. It then
-               catches up with a majority and with the previous owner, whose completions it must not repeat.
+               catches up with a majority and with the previous owner, so that it repeats no completed task.
     transfer   the owner writes the name of the proposed node, once it has nothing in flight.
-    takeover   the proposed node replaces an owner that is dead in its view and has no link to a majority (`witnesses`).
+    takeover   the proposed node replaces an owner that it considers dead, if a majority has no link to it
+    (`witnesses`).
 
-An opaque state under ballots needs no register: its activation's ballot fences other nodes, and the state remembers
-which tasks it has applied (`turns.task_pins`).
+An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
+the state remembers which tasks it has applied (`turns.task_pins`).
 
-Without a majority nobody can write a register. A node then runs its own tasks, or all tasks if it is one of two voters.
-It lists those queues in its *stand-in* set, and an owner that returns waits until the set no longer names its queue.
+Without a majority nobody can write a register. A node then runs the tasks that were submitted at it, or all tasks if it
+is one of exactly two voters. It lists the affected queues in its replicated *stand-in* set. When a queue's owner
+returns, the owner waits until the queue has left that set.
 """
 
 import enum
@@ -43,7 +45,10 @@ BUCKETS: Final = 64
 WRITE_TIMEOUT_MS: Final = 5_000
 
 WRITE_PAUSE_NS: Final = 1_000_000_000
-"""Pause before a failed write is repeated or an acquired queue is transferred, while views of the members differ."""
+"""Pause before a failed write is retried or a newly acquired queue is transferred.
+
+It gives the nodes time to agree on the members.
+"""
 
 PREVIOUS_WAIT_NS: Final = 10_000_000_000
 """How long a new owner waits for a link to a previous owner that is alive. By then, either that node has been declared
@@ -73,7 +78,7 @@ class Queue(NamedTuple):
 
     Attributes:
         name: identifies the queue, on every node.
-        actor: the resolved target of the partition for which the queue was looked up.
+        actor: the resolved address of the actor for which the queue was looked up.
         hashed: the address whose rendezvous hash proposes the owner.
         needs_majority: the target has an opaque state under ballots, so its activation owns the queue.
     """
@@ -93,11 +98,11 @@ class _Record(NamedTuple):
 
 
 class _Holding:
-    """A queue that this run of the node has acquired.
+    """A queue that this node has acquired since it last started.
 
     Attributes:
-        record: what it wrote.
-        catch_up: the round that must end before the first task starts; 0 once it has.
+        record: the value that this node wrote to the queue's register.
+        catch_up: the catch-up round that must end before the first task starts; 0 once it has ended.
         unwanted_ns: since when the hash has proposed another node; None while it proposes this node.
     """
 
@@ -171,7 +176,7 @@ class Ownership:
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
 
     def is_held(self, name: str) -> bool:
-        """Whether the register of a queue still has the value by which this node acquired it."""
+        """Whether a queue's register is unchanged since this node acquired the queue."""
         holding = self._held.get(name)
         return holding is not None and holding.record == self._record(name)
 
@@ -200,14 +205,14 @@ class Ownership:
             self._change_stand_in("add", queue.name, is_listed=False)
 
     def stand_down(self, name: str) -> None:
-        """Removes a queue that has nothing in flight from this node's stand-in set, once there is a majority."""
+        """Removes an idle queue from this node's stand-in set. Does nothing while this node has no majority."""
         if self._stand_ins.get(self._node) and self._kernel.lease.is_current:
             self._change_stand_in("remove", name, is_listed=True)
 
     # --- with a majority
 
     def _holds(self, queue: Queue, *, is_busy: bool) -> bool:
-        """Whether this node owns a queue and may start its tasks. Otherwise takes the next step toward that."""
+        """Whether this node owns a queue and may start its tasks. If not, starts any change of owner that is due."""
         name, record, proposed = queue.name, self._record(queue.name), self._proposed(queue.hashed, queue.actor)
         holding = self._held.get(name)
         if holding is not None and holding.record != record:
@@ -219,7 +224,7 @@ class Ownership:
             return False
         if proposed != self._node and proposed in self._routes.reachable:
             if not is_busy and not self._wrote_recently(name):
-                # A node that has started no task passes on whose completions the next owner must fetch.
+                # The next owner catches up with the last node that ran tasks, which may be this node's predecessor.
                 has_served = holding is not None and not holding.catch_up
                 self._write(name, record, proposed, self._node if has_served else record.previous)
                 return False
@@ -235,7 +240,7 @@ class Ownership:
         return self._has_caught_up(name, holding) and not self._has_stand_in(name)
 
     def _may_replace(self, owner: str) -> bool:
-        """Whether an owner is gone or cannot write, in a view of the members that can be trusted."""
+        """Whether an owner is gone or read-only. Always False until this node's view of the members is reliable."""
         if not self._kernel.lease.may_take_over:
             return False
         return owner in self._offers.read_only or (not self._offers.is_live(owner) and self.witnesses.is_missing(owner))
@@ -265,7 +270,7 @@ class Ownership:
         return peer in self._routes.reachable and peer not in self._offers.read_only
 
     def _proposed(self, hashed: ActorAddress, actor: ActorAddress) -> str:
-        """Returns the node that wins the hash among those with a host of the actor; empty if there is none."""
+        """Returns the rendezvous hash's winner among the nodes that host the actor; empty if no node does."""
         own = (self._node,) if self._hosts.has_host(actor) else ()
         return self._kernel.placement.winner(hashed, (*self._offers.nodes(actor), *own))
 
@@ -325,7 +330,11 @@ class Ownership:
                 )
 
     def _read_stand_in(self, key: EntryKey) -> None:
-        """Reads a node's stand-in set. A queue that has left the set needs a catch-up, for that node's completions."""
+        """Reads a node's stand-in set.
+
+        If a queue that this node holds has left the set, a catch-up begins, to learn which tasks the stand-in
+        completed.
+        """
         node, view = key.key.removeprefix(_STAND_IN_PREFIX), self._kernel.replica.read(key)
         value = None if view is None else view.value()
         names = {str(name) for name in value} if isinstance(value, list | tuple) else set()

@@ -1,4 +1,8 @@
-"""The partitions that have due tasks: those that the dispatcher is to serve next, and those that are parked."""
+"""Tracks which partitions the dispatcher serves next, and which are parked.
+
+A *partition* is the list of due tasks for one target actor. It is *parked* while this node may not run all its tasks,
+usually because another node owns its queue (`ownership`).
+"""
 
 from collections import OrderedDict
 
@@ -6,7 +10,7 @@ from crdtmesh.runtime.durable.task import Partition
 
 
 class Parking:
-    """Ready and parked partitions. A partition that this node may not serve is parked by queue, and costs no work."""
+    """Ready and parked partitions. Parked partitions are grouped by queue, and cost no work until they are woken."""
 
     def __init__(self) -> None:
         self._ready: OrderedDict[Partition, None] = OrderedDict()
@@ -54,7 +58,7 @@ class Parking:
         self._parked.setdefault(name, {})[partition] = None
 
     def probe(self, most: int) -> list[Partition]:
-        """Wakes and returns one partition of each of the next few queues, in turn."""
+        """Wakes and returns one parked partition from each of up to `most` queues, round-robin."""
         found: list[Partition] = []
         for _ in range(min(most, len(self._parked))):
             name = next(iter(self._parked))

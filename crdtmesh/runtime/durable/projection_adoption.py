@@ -1,8 +1,9 @@
-"""Adoption of offsets that a release without tracks stored under hashes of method names.
+"""Migrates projection offsets from older releases, which keyed them by a hash of the method name.
 
-If a method keeps its name, or its earlier name is known from `was=` or from a host on another node, the track simply
-gets that name. If the method was renamed together with the upgrade, the name is lost. Its offsets are then recognised
-by the generation of the source's history, which each of them contains.
+Offsets are now keyed by *track*, a handler's permanent name (`projection_tracks`). The track takes the old method name
+if that is known: the method was not renamed, `was=` states the name, or a host on another node still uses it. If the
+method was renamed during the upgrade, the old name is lost. Its offsets are then recognised by the generation of the
+source's history, which is stored with each offset.
 """
 
 from collections.abc import Sequence
@@ -18,11 +19,11 @@ from crdtmesh.runtime.state.history.reading import place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 UNKNOWN: Final = -1
-"""Used instead of an offset if a history has several stored offsets, and it is unclear which is the handler's."""
+"""Stands for an offset that cannot be migrated, because several stored offsets could belong to the handler."""
 
 
 class StoredOffsets:
-    """All offsets of one projection, as this node has them. Complexity of each method: O(sources)."""
+    """All offsets of one projection, as stored on this node. Complexity of each method: O(sources)."""
 
     def __init__(self, replica: Replica, actor: ActorAddress) -> None:
         self._replica = replica
@@ -42,7 +43,7 @@ class StoredOffsets:
         return False
 
     def orphaned_since_ms(self, tracks: Sequence[Track]) -> int | None:
-        """Returns the earliest start time that is stored for none of these tracks."""
+        """Returns the earliest stored start time that belongs to none of these tracks, or None if there is none."""
         known = {ProjectionSource(self._actor, track.follow).since for track in tracks}
         prefix = f"{state_of(self._actor).key}{FOLLOWS_MARK}"
         times: list[int] = []

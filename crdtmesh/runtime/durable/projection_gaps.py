@@ -1,9 +1,9 @@
 """Gaps: events that a projection should have applied and never will.
 
 The node that truncates or deletes a history compares it with the offsets of the projections that follow it, and records
-what they lack. It must do so at that moment, because nothing remains of a deleted history. An event may be in flight to
-the projection just then, so the projection's owner takes applied events out of the record again. Events that were
-skipped are recorded by the owner.
+the events that they have not applied. It must do so at that moment, because nothing remains of a deleted history. An
+event may still be in flight to the projection, so the projection's owner removes an event from the gap if it is applied
+after all. The owner also records the events that were skipped.
 
 The gaps are a replicated companion entry of the projection's state. They are listed until an operator drops them or
 rebuilds the projection.
@@ -28,7 +28,7 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 GAPS_MARK: Final = f"{FOLLOWS_MARK}gaps"
 
-# Records for one projection. Further gaps are added up in one record for each handler and cause.
+# The most gap records for one projection. Further gaps are summed in one overflow record for each handler and cause.
 GAPS_MAX: Final = 256
 
 DELETED: Final = "the source was deleted"
@@ -42,14 +42,14 @@ class Gap(NamedTuple):
 
     Attributes:
         action: the handler.
-        track: the name of the handler's track.
+        track: the handler's permanent name (`projection_tracks`).
         followed: the followed actor or template.
-        source: the key of the source's state; empty in the record that adds up further gaps.
+        source: the key of the source's state; empty in an overflow record.
         life: the generation of the history.
-        first, last: the sequence numbers between which the events were.
+        first, last: the range of sequence numbers that contains the missed events.
         missed: how many events there were.
         cause: DELETED, TRUNCATED, SKIPPED or TOO_LARGE.
-        at_ms: when the latest was recorded.
+        at_ms: when the latest missed event was recorded.
     """
 
     action: str
@@ -101,7 +101,7 @@ class Gaps:
     """The gaps of all projections.
 
     Attributes:
-        by_actor: by projection, its gaps under the ids that operators see.
+        by_actor: the gaps of each projection, keyed by the ids that operators see.
     """
 
     def __init__(self, kernel: Kernel, tracks: Tracks) -> None:
@@ -122,7 +122,7 @@ class Gaps:
         self.by_actor[owner_of(key)] = {name: gap for name, each in items if (gap := _gap_of(each)) is not None}
 
     def events_lost(self, lost: EventsLost, now_ns: int = 0) -> None:
-        """Records which of the events that are about to be removed each projection lacks."""
+        """Records a gap for each projection that has not applied the events that are about to be removed."""
         del now_ns
         cause = DELETED if lost.is_deleted else TRUNCATED
         for following in self._tracks.following(lost.state):
@@ -162,7 +162,7 @@ class Gaps:
                 self._store(following.actor, name, gap._replace(missed=missed) if missed > 0 else None)
 
     def verify(self, actor: ActorAddress) -> None:
-        """Corrects the gaps of deleted sources that were recorded by a node which lacked the latest offsets."""
+        """Shrinks the gaps of deleted sources, because the node that recorded them may have had stale offsets."""
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():
             places = live_lineage(self._replica.written(following.state)).places

@@ -1,8 +1,8 @@
 """Lag of projections: the stored events that they have not applied yet, computed from this node's replica.
 
-Any node can compute it, so it is reported even while no host runs the projection. A change of a source only marks it.
-The marked sources are measured when the figures are requested, a bounded number each time, so the result is a lower
-bound while very many sources have changed.
+Any node can compute the lag, so it is reported even while no host runs the projection. When a source (a followed actor)
+changes, it is only marked. Each request for the figures measures a bounded number of marked sources, so the result is a
+lower bound if very many sources have changed.
 """
 
 from collections.abc import Iterator
@@ -17,16 +17,17 @@ from crdtmesh.runtime.state.history.offsets import life_of, place_in
 from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-# Sources that one request measures from each of its three queues. One source takes about 30 µs.
+# How many sources one request measures from each of the three collections in a `_Backlog`. One source takes about 30
+# µs.
 MEASURED_MAX: Final = 128
 
-# For a handler with routes, the most events that are read to count the matching ones. All further events are assumed to
-# match.
+# If a handler follows only some actions (`routes`), at most this many events are read to count the matches. All further
+# events are assumed to match.
 _FILTERED_MAX: Final = 256
 
 
 class Unapplied(NamedTuple):
-    """Events of one source that a handler lacks: their number, and the first one's sequence number and time."""
+    """A handler's unapplied events from one source: their count, and the first event's sequence number and time."""
 
     events: int = 0
     first: int = 0
@@ -34,7 +35,7 @@ class Unapplied(NamedTuple):
 
 
 def start_of(replica: Replica, following: ProjectionSource, source: EntryKey) -> int:
-    """Returns the sequence number after which a handler starts in a history for which it has no offset."""
+    """Returns a handler's initial offset in a source's history, for use if no offset is stored yet."""
     since_ms = following.since_ms(replica)
     if since_ms is None:
         return tail_in(replica, source).last
@@ -77,12 +78,12 @@ def unapplied(
 
 
 class _Backlog:
-    """The sources of one handler that it may be behind.
+    """The sources for which one handler may have unapplied events.
 
     Attributes:
         changed: sources that have changed since they were measured, in order.
         behind: sources that had unapplied events when they were measured.
-        unseen: all sources, until each was measured once.
+        unseen: yields the sources that the initial scan has not measured yet.
         offsets_life: the generation of the projection's offsets at the last request.
     """
 
@@ -111,7 +112,7 @@ class LagMeter:
         self._backlogs: dict[ProjectionSource, _Backlog] = {}
 
     def changed(self, key: EntryKey) -> None:
-        """Marks a source for measuring if this entry is its state."""
+        """If this entry is the state of a source, marks that source to be measured."""
         if self._backlogs and SEPARATOR not in key.key:
             for following in self._tracks.following(key):
                 if (backlog := self._backlogs.get(following)) is not None:

@@ -1,8 +1,10 @@
 """The projections that this node owns, and the sources that their handlers follow.
 
+A *source* is an actor whose events a handler consumes, and a *track* is a handler's stored, permanent identity.
+
 When a node becomes the owner of a projection, it reads the projection's tracks from a majority, matches the declared
-handlers to them (`projection_tracks`), and has a majority store the result. Then all sources are due once, because the
-projection may have missed events of any of them. They are due again when the projection's state is deleted.
+handlers to them (`projection_tracks`), and has a majority store the result. It then checks every source once, because
+the projection may have missed events from any of them. It checks them all again if the projection's state is deleted.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -38,7 +40,7 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
 
-# The pause before the tracks are read again, after this node was not current or no majority answered.
+# The pause before the tracks are read again, if this node had no lease or no majority responded.
 _RESOLVE_AGAIN_NS: Final = 500_000_000
 
 
@@ -64,7 +66,7 @@ class MajorityRequests:
         return ticket
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Runs the callback of a ticket. Tickets of others are ignored."""
+        """Runs the callback of a ticket. Tickets of other components are ignored."""
         if (done := self._waiting.pop(ticket, None)) is not None:
             done(is_confirmed)
 
@@ -77,10 +79,10 @@ class OwnedProjection:
         is_resolving: a majority is being asked about the tracks, or has answered.
         tracks: the tracks that a majority has stored.
         followings: the handlers that get events; empty until the tracks are stored.
-        ambiguous: the handlers that match several tracks, with the explanation.
+        ambiguous: the handlers that wait because their track is ambiguous, each with a message for operators.
         adopted: see `StoredOffsets.adopted`.
         offsets_life: the generation of its offsets; 0 if it has none.
-        checked_version: the version of its state's entry from which `offsets_life` was last read.
+        checked_version: the version of the state entry when `offsets_life` was last read.
     """
 
     def __init__(self, definition: ActorDefinition, since_ms: int) -> None:
@@ -124,8 +126,8 @@ class ProjectionSources:
         self._arm = arm
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
-        # For projections without tracks, the actions that other nodes have offered. Their hosts may be gone by the time
-        # this node becomes the owner, and may return.
+        # For projections without tracks: the actions that hosts on other nodes have declared. They are remembered
+        # because those hosts may be offline when this node becomes the owner, and may return later.
         self._seen_actions: dict[ActorAddress, list[Sequence[str]]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
@@ -204,7 +206,7 @@ class ProjectionSources:
             return False
         entry = self._replica.written(state_of(actor))
         version = -1 if entry is None else entry.version
-        if version == owned.checked_version:  # the changes of one loop iteration are reported after the last
+        if version == owned.checked_version:  # one loop iteration may report the same version several times
             return False
         owned.checked_version = version
         before, owned.offsets_life = owned.offsets_life, self._offsets_life(actor)
@@ -219,7 +221,7 @@ class ProjectionSources:
         return life_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
-        """Continues the start of a projection, whose tracks or start time are due."""
+        """Takes the next step in starting a projection. `key` is the entry of its tracks or of a start time."""
         actor = owner_of(key)
         owned = self.owned.get(actor)
         if owned is None:
@@ -234,7 +236,7 @@ class ProjectionSources:
                 self._write(key, [track.put() for track in owned.tracks])
         if owned.is_resolving:
             return
-        if not self._kernel.lease.is_current:  # it may lack offsets, and would not adopt them
+        if not self._kernel.lease.is_current:  # this node may be missing old offsets that it has to migrate
             self._resolve_later(owned)
             return
         owned.is_resolving = True
@@ -273,7 +275,7 @@ class ProjectionSources:
         tracks, ambiguous = self._matched(owned, stored)
         is_guess = not stored and any(track.adopted_ms for track in tracks)
         if is_guess and not (self._kernel.records_owners or self._kernel.lease.may_take_over):
-            self._resolve_later(owned)  # the offer of an older node, with the earlier name, may be about to arrive
+            self._resolve_later(owned)  # an older node may be about to announce the method's earlier name
             return
         try:
             if not stored:
@@ -291,7 +293,7 @@ class ProjectionSources:
             self.requests.answered(ticket, is_confirmed=True)
 
     def _matched(self, owned: OwnedProjection, stored: list[Track]) -> tuple[list[Track], dict[ProjectionSource, str]]:
-        """Returns all tracks of a projection after its present declaration, and the handlers that must wait."""
+        """Returns a projection's tracks, updated to its current declaration, and the handlers that must wait."""
         definition, actor = owned.definition, owned.definition.address
         has_offsets = bool(self._offsets_life(actor))
         legacy = None if stored else StoredOffsets(self._replica, actor)
@@ -322,7 +324,7 @@ class ProjectionSources:
         return tracks, waiting
 
     def _legacy_name(self, owned: OwnedProjection, offsets: StoredOffsets, follow: Follow) -> tuple[str, bool]:
-        """Returns the name for a handler of a projection that has no tracks yet, and whether the name is certain."""
+        """Chooses a handler's track name if its projection has no tracks yet. Returns it, and whether it is certain."""
         definition = owned.definition
         if not follow.action:  # Spawn's projections have always stored their offsets without a method name
             return "", True
@@ -337,7 +339,7 @@ class ProjectionSources:
         return (earlier[0] if len(earlier) == 1 else follow.action), False
 
     def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
-        """Gives handlers whose earlier name is unknown the start time that is stored under such a name."""
+        """Copies the earliest start time that no track uses to each handler whose earlier name is unknown."""
         heirs = [track for track in tracks if track.adopted_ms and not track.follow.from_start]
         since_ms = StoredOffsets(self._replica, actor).orphaned_since_ms(tracks) if heirs else None
         for track in heirs if since_ms is not None else ():

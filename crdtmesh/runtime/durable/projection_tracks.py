@@ -1,9 +1,9 @@
-"""Tracks: the lasting identity of a projection's handlers, which survives the renaming of their methods.
+"""Tracks: a permanent identity for each handler of a projection, which survives renaming the handler's method.
 
 A projection stores an offset for each pair of handler and source. The offsets are stored under the name of the
-handler's *track*, which is the name that the method had at first. When a host declares other methods than before, they
-are matched to the stored tracks by name and by the events that they take. If that is ambiguous, the handler waits and
-the projection says why, because a wrong guess would count events twice or never.
+handler's *track*, which is the method's original name. When a host declares a changed set of methods, the methods are
+matched to the stored tracks by name and by the events that they take. If that is ambiguous, the handler waits and the
+projection says why, because a wrong guess would count events twice or never.
 
 The tracks are a replicated companion entry of the projection's state. They also tell nodes without a host which actors
 are followed, so that these nodes can report lag and gaps.
@@ -87,14 +87,15 @@ def owner_of(companion: EntryKey) -> ActorAddress:
 
 
 class Track(NamedTuple):
-    """One handler of one source.
+    """The stored identity of one handler, for one followed actor or template.
 
     Attributes:
         follow: its latest declaration, with the track's name.
         events: the names of the event classes that it takes; empty if it takes all, or if that is unknown.
         earlier: the earlier names of its method, latest first.
-        is_active: the latest declaration of the projection has it.
-        adopted_ms: when it was created for a projection that had offsets under unknown method names; else 0.
+        is_active: the projection's latest declaration includes this handler.
+        adopted_ms: the track's creation time if it may inherit offsets stored under an unknown method name
+            (`projection_adoption`); otherwise 0.
     """
 
     follow: Follow
@@ -167,8 +168,8 @@ def _overlap(track: Track, handler: Handler) -> bool:
     return not track.events or not handler.events or not set(track.events).isdisjoint(handler.events)
 
 
-# The ways in which a handler can match a track, strongest first. Equal events rank above an equal name, so that two
-# methods can swap their names.
+# The ways in which a handler can match a track, strongest first. Matching event classes rank above a matching name, so
+# that two methods can swap their names.
 _RULES: Final[tuple[Callable[[Track, Handler], bool], ...]] = (
     lambda track, handler: track.follow.action == handler.action and track.events == handler.events,
     lambda track, handler: track.follow.action in handler.was,
@@ -185,8 +186,8 @@ def match_tracks(
     """Matches the declared handlers of one source to its stored tracks.
 
     Returns:
-        By action, the track that a handler continues. And by action, the possible tracks of each handler whose match is
-        ambiguous. Handlers that are in neither are new.
+        Two dicts keyed by action: the track of each matched handler, and the candidate tracks of each ambiguous
+        handler. A handler that is in neither dict is new.
     """
     matched: dict[str, Track] = {}
     free = list(stored)

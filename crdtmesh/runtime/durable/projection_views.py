@@ -1,4 +1,4 @@
-"""The runtime's side of SQL views: passes calls of views, and changes of their rows, to the node's query service."""
+"""Forwards calls to SQL views, and changes to their rows, from the runtime to the node's query service."""
 
 from collections.abc import Callable, Mapping
 
@@ -18,7 +18,7 @@ class ViewCalls:
     """Calls of views that wait for the query service.
 
     Attributes:
-        on_query: gets the number of a turn and its call. It must lead to `answer` or `fail`.
+        on_query: gets the number of a turn and its call. The service must later call `answer` or `fail`.
         on_change: gets each changed opaque state and companion entry while there are tables.
     """
 
@@ -30,7 +30,7 @@ class ViewCalls:
         self.on_change: Callable[[EntryKey], None] = lambda _: None
 
     def declare(self, tables: Mapping[ActorAddress, ViewTable]) -> None:
-        """Replaces the projections that have views."""
+        """Sets the view table of each projection that has views, replacing all earlier tables."""
         self._kernel.view_tables = dict(tables)
 
     def changed(self, key: EntryKey) -> None:
@@ -39,7 +39,7 @@ class ViewCalls:
             self.on_change(key)
 
     def is_partial(self, actor: ActorAddress) -> bool:
-        """Returns True if a projection has returned states that its table lacks."""
+        """Returns True if a projection's table is incomplete, because some of its states were not stored as rows."""
         lineage = live_lineage(self._kernel.replica.written(state_of(actor)))
         return bool(lineage.places) if lineage.rows is None else lineage.rows.is_partial
 

@@ -1,14 +1,15 @@
-"""Delivery of events to projections: in the order of each source, and applied exactly once.
+"""Delivers events to projections, in order for each source (followed actor). Each event is applied exactly once.
 
-Every change of a source makes it due. The projection's owner then reads the offset for that source from the
-projection's state, and delivers the events after it. Each turn writes the new offset together with the state
-(`history.offsets`), so nothing else needs to be stored:
+Whenever a source changes, the projection's owner reads the offset for that source from the projection's state, and
+delivers the events after it. Each turn writes the new offset together with the state (`history.offsets`), so nothing
+else needs to be stored:
 
 - An event that is delivered twice, for example by two nodes that both consider themselves the owner, is ignored.
-- An event whose predecessor failed is refused. Both are retried until they succeed or an operator skips the first.
+- An event whose predecessor failed is refused. Both are retried until they succeed or an operator skips the failing
+  event.
 
-An event takes effect when a majority has confirmed the value that contains it. For events that are still in the tail of
-their source, a majority is asked before they are delivered.
+An event takes effect when a majority has confirmed the value that contains it. Recent events are still embedded in
+their source's state (the *tail*) and may be unconfirmed, so the owner asks a majority before it delivers them.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -60,7 +61,7 @@ _UNKNOWN_OFFSET: Final = (
 
 
 class Task(NamedTuple):
-    """A handler of a projection, and the state of one source whose events it gets."""
+    """The unit of delivery: one handler of a projection, paired with the state entry of one source."""
 
     following: ProjectionSource
     source: EntryKey
@@ -111,10 +112,10 @@ class _Batch:
     """Events of one source that are in flight to one handler.
 
     Attributes:
-        unanswered: how many have no outcome yet; 0 while a majority is being asked.
-        has_progressed: one of them was applied.
-        failure: the failure that stopped the others.
-        failed: the generation and sequence number of the event that had it.
+        unanswered: how many events have no outcome yet; 0 while a majority is being asked.
+        has_progressed: at least one event was applied.
+        failure: the failure that stopped the remaining events.
+        failed: the generation and sequence number of the failed event; None if the failure was transient.
     """
 
     __slots__ = ("failed", "failure", "has_progressed", "unanswered")
@@ -132,7 +133,7 @@ class _Lane:
     Attributes:
         batches: the batch in flight for each task.
         count: the number of their events.
-        waiting: tasks that are checked, in order, when there is capacity.
+        waiting: the tasks that wait for free capacity, in order.
     """
 
     __slots__ = ("batches", "count", "waiting")
@@ -147,7 +148,7 @@ class Projections:
     """Delivers events to the projections that this node owns.
 
     Args of the constructor:
-        schedules: has the sources that are due.
+        schedules: the heap in which sources are marked as due.
         workflows: calls the projections.
         activations: the stateful activations, by the key of their state.
         owns: returns whether this node runs an actor's durable work.
@@ -176,7 +177,8 @@ class Projections:
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
-        # For handlers with routes: the generation and sequence number up to which all events were skipped.
+        # For handlers that follow only some actions: the generation and sequence number up to which all events were
+        # skipped.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
         self.sources = ProjectionSources(kernel, schedules, owns, arm)
@@ -188,11 +190,11 @@ class Projections:
 
     @property
     def now_ms(self) -> int:
-        """The clock that the timestamps of events follow."""
+        """The current time on the clock that timestamps events, in Unix milliseconds."""
         return self._kernel.agreed_ms
 
     def due(self, key: EntryKey) -> None:
-        """Delivers the events of a source that projections lack, or handles a changed companion entry."""
+        """Delivers a source's unapplied events to its projections, or handles a changed companion entry."""
         if key.key.endswith(GAPS_MARK):
             self.gaps.verify(owner_of(key))
         elif SEPARATOR in key.key:
@@ -263,7 +265,7 @@ class Projections:
         found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_ACTOR_MAX)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
-            # An event that is not settled may still be replaced by another, so it is read again.
+            # An event that no majority has confirmed may still be replaced by another, so it is read again.
             self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
             if self._passed[task][1] > after and found.events[-1][0] < found.last:
                 self._schedules.note(0, task.source)
@@ -292,7 +294,10 @@ class Projections:
         return False
 
     def lags(self) -> list[Lag]:
-        """Returns how far each projection is behind each followed actor or template. Only its owner knows problems."""
+        """Returns each projection's lag for each followed actor or template.
+
+        The reason why a projection is stuck is included only if this node owns the projection.
+        """
         problems = {(task.following.actor, task.following.follow.source): reason for task, reason in self.stuck()}
         measured = self._lag.measure()
         return [
@@ -345,7 +350,7 @@ class Projections:
                 self._deliver(task, page, asked_under)
             elif has_new_ballot():
                 self._ended(task, "")  # the events of the later activation are read next
-            else:  # another activation might continue without these events, unless the value is written again
+            else:  # rewrite the value, because another activation might otherwise continue without these events
                 update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // MS_NS, wants_value=False)
                 self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=written_again)
 

@@ -1,8 +1,8 @@
-"""Retention for the histories of idle actors.
+"""Deletes expired events from the histories of idle actors.
 
-An actor that writes truncates its own history (`history.archiving`). For all others, their owner checks a few states at
-a time. A state with expired events gets an update that changes nothing, and that write folds, truncates and removes the
-events as any other write would.
+An actor that writes truncates its own history (`history.archiving`). Idle actors are swept by their owner, a few states
+at a time. A state with expired events gets a no-op update. Like any other write, that update folds the expired events
+into the base snapshot and removes them.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -24,13 +24,14 @@ from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_e
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 SWEEP_MARK: Final = f"{SEPARATOR}ageing"
-"""Appended to the name of a template or actor, it forms the key under which the next sweep is scheduled."""
+"""The suffix of the key under which the next sweep of an actor or template is scheduled."""
 
-# States that are checked together, in about 5 ms, and the pause before the next batch. A million take three hours.
+# The states in one batch (about 5 ms), and the pause between batches. A million states take three hours.
 _AT_ONCE: Final = 16
 _PAUSE_NS: Final = 200_000_000
 
-# Consecutive writes of one state. The first truncates its history, and each later write removes some blocks.
+# The most consecutive writes of one state. The first write truncates its history, and each later write removes some
+# blocks.
 _WRITES_MAX: Final = 8
 
 _MS_NS: Final = 1_000_000
@@ -40,7 +41,7 @@ class RetentionSweep:
     """Applies retention to the actors that hosts of this node declare.
 
     Args of the constructor:
-        schedules: has the time of the next sweep.
+        schedules: holds the time of the next sweep.
         workflows: makes the updates.
         owns: returns whether this node runs an actor's durable work.
     """
@@ -84,7 +85,7 @@ class RetentionSweep:
             self._schedule_next(key)
 
     def _companions_of(self, key: EntryKey) -> Sequence[EntryKey]:
-        """Returns the history entries that are removed with an expired state, and records the gaps that this leaves."""
+        """Returns the history entries to remove with an expired state, and records the events that projections miss."""
         if key.type_name != OPAQUE_TYPE:
             return ()
         kernel = self._kernel

@@ -18,10 +18,13 @@ TRANSIENT_DELAY_MS: Final = 5_000
 """Pause after a transient failure. A host that connects ends the pause early."""
 
 UPGRADE_MS_MAX: Final = 24 * 3_600_000
-"""How long after its due time a task is retried if its host lacks the action. The host may run an older release of
-the actor, and a rolling upgrade with a night in between is over by then."""
+"""How long after its due time a task is retried if its host lacks the action.
 
-# Transient if the outcome is `not_applied`: the state of the mesh causes these errors, not the task itself.
+The host may still run an older release of the actor. A day covers a rolling upgrade that pauses overnight.
+"""
+
+# Errors that are transient if the outcome is `not_applied`: the state of the mesh causes these errors, not the task
+# itself.
 _TRANSIENT: Final = frozenset(
     {
         ErrorCode.NO_HOST,
@@ -56,7 +59,7 @@ class Defaults(NamedTuple):
     no_host_ms: int = TRANSIENT_DELAY_MS
 
 
-# A call that kills its host would otherwise do so forever, while a host that merely restarts needs few attempts.
+# The limit stops a call from crashing its host forever. A host that merely restarts uses up only a few attempts.
 CALL_DEFAULTS: Final = Defaults(RetryPolicy(attempts=9, backoff_ms=5_000, max_backoff_ms=5_000, jitter=0.0))
 
 # Redelivered after 1, 2, 4 ... seconds: four minutes in total.

@@ -1,4 +1,4 @@
-"""The stored form of durable and delayed calls, and the heap of their due times.
+"""The stored format of durable and delayed calls, and the heap of their due times.
 
 A call is one replicated entry whose key contains its due time. A turn's calls are companion entries of its state
 (`runtime.state.durable_calls`), and clients' calls are in the system `_mesh`. Every node keeps the due times of all
@@ -28,7 +28,8 @@ __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "s
 
 _TYPE: Final = "LWWRegister"
 
-# A call that is due this soon after it was written was requested without a delay. The two times are read separately.
+# A call that is due within this time of being written counts as having no delay. The tolerance is needed because the
+# due time and the write time come from separate clock readings.
 _AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
@@ -38,7 +39,7 @@ SLICE: Final = 1_000
 """Due keys handled in one loop iteration. Each takes about 10 µs."""
 
 CLEARED_BYTES_MAX: Final = 1 << 20
-"""Payload bytes that one event removes. Removing a message from its block repeats the whole message."""
+"""The most payload bytes that one event removes. The limit is needed because a removal contains the whole message."""
 
 # The number of fields that `durable_calls.plain` writes before the `CallDetails`.
 _CALL_FIELDS: Final = 6
@@ -48,7 +49,7 @@ class ScheduledCalls:
     """All calls that this node stores.
 
     Args:
-        run: names this run of this node, and makes its keys unique.
+        run: identifies this lifetime of the node's process, which makes the keys of new calls unique.
         messages: lets `find` return durable messages too.
     """
 
@@ -82,7 +83,7 @@ class ScheduledCalls:
         return key, result.event
 
     def due_ms(self, key: EntryKey, now_ms: int) -> int:
-        """Returns a call's due time; `now_ms` if it was written without a delay by a clock that is far ahead."""
+        """Returns a call's due time, or `now_ms` if the call has no delay but its writer's clock was far ahead."""
         at_ms = time_of(key)
         if at_ms > now_ms + DRIFT_MS_MAX:
             view = self._replica.read(key)
@@ -92,11 +93,11 @@ class ScheduledCalls:
         return at_ms
 
     def note(self, at_ms: int, key: EntryKey) -> None:
-        """Makes `due` return a key at this time of the voters' clock."""
+        """Schedules a key: `due` yields it once the voters' clock reaches `at_ms`."""
         heappush(self._due, (at_ms, key))
 
     def again(self, key: EntryKey, *, now_ns: int, after_ns: int = RECHECK_NS) -> None:
-        """Makes `due` return a key after a pause."""
+        """Schedules a key: `due` yields it after a pause on the monotonic clock."""
         heappush(self._again, (now_ns + after_ns, key))
 
     def recheck_times(self) -> dict[EntryKey, int]:
@@ -144,7 +145,7 @@ class ScheduledCalls:
     def end(
         self, tasks: Iterable[ScheduledCall], *, wall_ms: int
     ) -> list[tuple[EntryKey, EventRun | None, list[ScheduledCall]]]:
-        """Removes tasks, with one event for each shard. Returns each event with one of its keys and its tasks.
+        """Removes tasks in batches by shard. Returns (a key in the shard, the event, the tasks) for each batch.
 
         Raises:
             ReplicationError: some of the tasks are still stored.

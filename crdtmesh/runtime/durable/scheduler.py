@@ -1,7 +1,7 @@
-"""The scheduler: finds out what is due, and hands it to the part that runs it.
+"""The scheduler: finds out what is due, and hands it to the component that runs it.
 
-It builds the parts of durable work for calls and messages, routes changed entries to them, and runs the actors' timers.
-Due calls go to the `CallQueue`, from which the `Dispatcher` takes them.
+It creates the components for calls, messages, cron schedules, projections and retention, routes changed entries to
+them, and runs the actors' timers. Due calls go to the `CallQueue`, from which the `Dispatcher` takes them.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
@@ -53,7 +53,7 @@ from gossip.timers import NEVER_NS
 UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
 """How long a node must have run before it dead-letters the calls of an actor that no host has declared.
 
-The calls must also be overdue by `UPGRADE_MS_MAX`. That alone is not enough, because after a long downtime they are
+The calls must also be overdue by `UPGRADE_MS_MAX`. Being overdue is not enough, because after a long downtime calls are
 overdue before any host has had time to connect.
 """
 
@@ -64,9 +64,9 @@ class Scheduler:
     Attributes:
         due_ms: when `tick` must run, by this node's wall clock, which may jump; NEVER_NS for never.
         schedules: the stored calls.
-        index: finds them by id.
+        index: finds stored calls by id.
         dead_letters: the dead letters.
-        cancellation: cancels calls by their callers' ids.
+        cancellation: cancels calls by their caller-assigned ids.
         crons: the cron schedules.
         projections: the projections.
         list: lists and counts durable work of all kinds.
@@ -129,7 +129,7 @@ class Scheduler:
             kernel, self.schedules, workflows, activations=activations, owns=self._is_at_work_for, arm=self._arm
         )
         self._retention = RetentionSweep(kernel, self.schedules, workflows, self._is_at_work_for)
-        # The parts that put keys of their own into the heap of due times, and how each recognises its keys.
+        # For each component that puts its own keys into the heap of due times: a test for its keys, and its handler.
         self._by_key: Sequence[tuple[Callable[[EntryKey], bool], Callable[[EntryKey], None]]] = (
             (is_cron, self.crons.due),
             (is_sweep, self._retention.due),
@@ -139,8 +139,7 @@ class Scheduler:
         self._timer_calls: dict[tuple[ActorAddress, str], int] = {}
         # The local actors whose schedules need no activation. A dict keeps their order.
         self._with_crons: dict[ActorAddress, None] = {}
-        # Cancellations that another node wrote, and that this node has already postponed once so that the writer goes
-        # first.
+        # Cancellations from other nodes that this node has postponed once, to let their writer execute them first.
         self._deferred: set[EntryKey] = set()
         self.list = CallList(
             kernel,
@@ -220,7 +219,7 @@ class Scheduler:
         self._arm()
 
     def companion_changed(self, key: EntryKey, touched: Touched) -> bool:
-        """Handles a change of a companion entry. Returns True if it holds tasks, which concern no other part."""
+        """Handles a change of a companion entry. Returns True if it holds tasks and so needs no further handling."""
         if is_dead_letter(key):
             self.dead_letters.changed(key)
             return True
@@ -239,7 +238,7 @@ class Scheduler:
         return False
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles the outcome of a commit ticket; tickets of other parts are ignored."""
+        """Handles the outcome of a commit ticket; tickets of other components are ignored."""
         self._completions.answered(ticket, is_confirmed=is_confirmed)
 
     def _call_changed(self, key: EntryKey) -> None:
@@ -311,7 +310,7 @@ class Scheduler:
         self._note_next()
 
     def settle(self) -> None:
-        """Writes the ends of the tasks that have ended in this loop iteration, or lets them wait for a batch."""
+        """Writes or batches the completions of the tasks that ended in this loop iteration."""
         if self._dispatcher.settle():
             self._arm()
 
@@ -352,7 +351,10 @@ class Scheduler:
             self._queue.add(call)
 
     def _cancel(self, request: ScheduledCall) -> None:
-        """Carries out a turn's cancellation. Only its writer is sure to have the calls that it names."""
+        """Executes a turn's cancellation.
+
+        Only the node that wrote the cancellation is sure to have the named calls, so other nodes wait first.
+        """
         replica = self._kernel.replica
         view = replica.read(request.key)
         is_writer = view is not None and replica.writer_of(request.key, min(view.store)) == replica.replica_id

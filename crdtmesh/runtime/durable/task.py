@@ -1,4 +1,4 @@
-"""The terms of the delivery core: a task, the partition in which it waits, and the source that stores it."""
+"""The dispatcher's basic types: a task, the partition in which it waits, and the source that stores it."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, Protocol
@@ -14,18 +14,19 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NOTHING, CallDetails, CallKind, plain
 
 PREFIX: Final = "schedule\x1f"
-"""Begins the keys of the calls that are stored in the system `_mesh`."""
+"""The key prefix of the calls that are stored in the system `_mesh`."""
 
 TIME_MS_MAX: Final = (1 << 63) - 1
 """The latest time that fits the 16 hexadecimal digits in a key."""
 
 
 class ScheduledCall(NamedTuple):
-    """A task: one stored call, message for one subscriber, cron occurrence or job.
+    """A task: a stored call, a message for one subscriber, a cron occurrence or a job.
 
     Attributes:
         key: identifies the task, and contains its due time.
-        removal: the change that removes a message from its block. Other tasks have an entry of their own.
+        removal: the change that removes a message from its block. None for other tasks, which each have their own
+            entry.
     """
 
     key: EntryKey
@@ -66,7 +67,7 @@ class ScheduledCall(NamedTuple):
 
 
 class Partition(NamedTuple):
-    """Due tasks of one source that are handed out together, oldest first.
+    """Identifies the due tasks that one source has for one target actor. They are handed out oldest first.
 
     Attributes:
         kind: selects the source.
@@ -80,10 +81,10 @@ class Partition(NamedTuple):
 
 
 class Source(Protocol):
-    """Knows one stored format of tasks, and hands due tasks to the dispatcher."""
+    """Reads the stored tasks of one kind, calls or messages, and hands the due tasks to the dispatcher."""
 
     def take_woken(self) -> Iterable[Partition]:
-        """Returns the partitions that have got due tasks, or lost their last task, since the previous call."""
+        """Returns the partitions that have gained due tasks, or lost their last task, since the previous call."""
 
     def next_ns(self) -> int | None:
         """Returns when `take_woken` has something to return."""
@@ -92,7 +93,7 @@ class Source(Protocol):
         """Whether the partition has due tasks. It may count tasks that were taken."""
 
     def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
-        """Returns the next tasks, which are not returned again before `put_back`.
+        """Returns up to `most` due tasks. A task is not returned again unless it is passed to `put_back`.
 
         Args:
             only_own: leave out the tasks that were not submitted at this node.

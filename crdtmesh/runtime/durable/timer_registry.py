@@ -1,8 +1,8 @@
 """Registry of running timers: replicated state, so that a timer outlives the node that runs it.
 
 Each actor with timers has one entry in the system `_mesh`, written when the actor is spawned or first activated. The
-actor's owner runs its timers. A node that becomes the owner, because another node died or a host connected, starts
-them. It checks the actors in slices, because there may be 100,000 instances.
+actor's owner runs its timers. If another node becomes the owner, because a node died or a host connected, the new owner
+starts the timers. Each node checks the registered actors in slices, because there may be 100,000 instances.
 """
 
 from collections import deque
@@ -37,7 +37,7 @@ class TimerRegistry:
             self.changed(key)
 
     def remember(self, actor: ActorAddress, *, wall_ms: int) -> None:
-        """Registers an actor's timers. On a read-only node this does nothing; the call itself reports the error."""
+        """Registers an actor's timers. A read-only node does nothing here; the actor's caller gets the error."""
         if actor not in self._known:
             self._update(actor, "enable", wall_ms)
 
@@ -73,7 +73,7 @@ class TimerRegistry:
         self._candidates.append(actor)
 
     def owners_changed(self) -> None:
-        """Queues all registered actors for a check, because the offers of some node have changed."""
+        """Queues all registered actors for a check, because some node now hosts different actors."""
         self._candidates = deque(self._known)
 
     def take_candidates(self) -> Iterator[ActorAddress]:

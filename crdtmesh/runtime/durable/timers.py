@@ -3,8 +3,9 @@
 Timers belong to the actor's owner, keep running while the actor is passivated, and activate it again. Every node knows
 which actors have timers (`timer_registry`). The rate is fixed: a late occurrence does not move the following ones.
 
-A timer's start is stored, so that it keeps its rhythm across restarts and changes of the owner. Otherwise a daily timer
-would never run on a node that is restarted daily. Most timers store each occurrence, and make up for a missed one.
+A timer's start time is stored, so that the timer stays on schedule across restarts and changes of the owner. Otherwise
+a daily timer would never run on a node that is restarted daily. Most timers also store the time of each occurrence, and
+run at once if an occurrence was missed.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -22,10 +23,13 @@ from crdtmesh.runtime.registry.kernel import Kernel
 MS_NS: Final = 1_000_000
 
 STORED_MS_MIN: Final = 5_000
-"""Shorter timers store nothing, because restarts do not follow each other so closely."""
+"""The shortest period whose start time is stored. Restarts are too far apart to starve a faster timer."""
 
 LONG_MS_MIN: Final = 600_000
-"""The period from which a timer is long. Only then do instances, which may be 100,000, store each occurrence."""
+"""The shortest period of a *long* timer.
+
+A template may have 100,000 instances, so instances store each occurrence only for long timers.
+"""
 
 _LEASE_RECHECK_MS: Final = 500
 
@@ -47,7 +51,7 @@ class Timers:
     def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
         self._kernel = kernel
         self._owns = owns
-        # The armed timers of each actor, and a number that distinguishes their items in the heap from outdated items.
+        # The armed timers of each actor, and an epoch. Heap items from another epoch are outdated.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
         self._due: list[tuple[int, int, int, ActorAddress]] = []
 
@@ -85,7 +89,7 @@ class Timers:
             heapify(self._due)
 
     def forget(self, actor: ActorAddress) -> None:
-        """Removes the stored starts of an actor that was stopped or deleted, so that its timers begin again."""
+        """Removes the stored start times of an actor that was stopped or deleted, so that its timers begin again."""
         if self._starts(actor):
             self._store(actor, {})
 
@@ -125,7 +129,7 @@ class Timers:
         return period_ms - elapsed_ms if is_early else 0
 
     def _starts(self, actor: ActorAddress) -> dict[str, int]:
-        """Returns by action when the stored timers started or last ran, in Unix milliseconds."""
+        """Returns the stored time at which each action's timer started or last ran, in Unix milliseconds."""
         view = self._kernel.replica.read(_key(actor))
         value = None if view is None else view.value()
         items = value.items() if isinstance(value, Mapping) else ()

@@ -1,8 +1,9 @@
 """Confirms that a majority has lost its links to a node, which a takeover requires.
 
-A node's own view is not enough. After a partition it may take a healthy owner for dead for many seconds, and in a
-partial partition for as long as that lasts. So it asks the linked voters whether they have a link to the owner. If a
-majority has none, the owner cannot renew its lease, because any two majorities share a voter.
+A node's own view is not enough. After a network partition, a node may consider a healthy owner dead for many seconds.
+In a partial partition it may do so until the partition heals. The node therefore asks the linked voters whether they
+have a link to the owner. If a majority has no link, the owner cannot renew its lease, because any two majorities share
+a voter.
 """
 
 from collections.abc import Callable
@@ -14,7 +15,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
 
 REQUEST: Final = "reaches\x1f"
-"""Begins the payload of the request; the name of the missing node follows."""
+"""The prefix of the request's payload; the name of the missing node follows."""
 
 LINKED: Final = b"linked"
 UNLINKED: Final = b"unlinked"
@@ -60,7 +61,7 @@ class Witnesses:
             reports = self._reports.setdefault(node, {})
             if payload == LINKED:
                 reports.pop(voter, None)
-            elif payload:  # an older node sends a list instead, and leaves the decision to this node as it always did
+            elif payload:  # an older node responds with its list of calls, which counts as "no link"
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
                 for listener in self.listeners if is_news else ():

@@ -4,6 +4,6 @@ A workflow starts only after its turn has committed. A plain message is delivere
 stored for each consumer group and delivered at least once, as in NATS JetStream.
 
 Read `workflow_runner` first. `channels` has the subscriptions of actors, and `subscribers` those of clients.
-`publishing` orders subscribing before publishing, `message_blocks` is the stored format of durable messages, and
-`consumers` shares them among hosts. `durable.messages` delivers them.
+`publishing` makes sure that a durable message reaches all earlier subscriptions, `message_blocks` is the stored format
+of durable messages, and `consumers` distributes those messages among hosts. `durable.messages` delivers them.
 """

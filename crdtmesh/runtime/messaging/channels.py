@@ -6,8 +6,10 @@
 | named actor | durable messages | a host declares it | no live host of it names the topic, or it is deleted |
 | instance of a template | both | its first activation | it is deleted |
 
-A backlog is stored under the name of the action. If a release renames that action, the subscription is replaced and
-its former name is recorded, so that `current_action` can direct the old backlog to the new action.
+A node *offers* an actor if it has a host for that actor.
+
+A backlog is stored under the name of the subscribing action. If a release renames that action, the subscription is
+replaced and its former name is recorded, so that `current_action` can direct the old backlog to the new action.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -28,10 +30,10 @@ from crdtmesh.runtime.registry.kernel import Kernel
 DEFAULT_ACTION: Final = "receive"
 """The action that a message runs if neither the message nor the subscription names an action."""
 
-# In a former name: separates the old action from the action that replaced it, which is empty if it is not known.
+# Separates an old action from its replacement in a stored rename. The replacement is empty if it is unknown.
 _RENAMED_TO: Final = "\x1f"
 
-# Topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
+# The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
 _CACHED_TOPICS_MAX: Final = 4_096
 
 
@@ -55,7 +57,8 @@ class Channels:
         self._offered: dict[Topic, dict[ActorAddress, str]] | None = None
         self._groups: dict[Topic, list[Group]] = {}
         self._groups_version = 0
-        # Actors whose durable subscriptions may differ from their local definition; True if that definition is new.
+        # Actors whose durable subscriptions may differ from their local definition; the value is True if that
+        # definition was just declared.
         self._unsettled: dict[ActorAddress, bool] = {}
 
     # --- lookups
@@ -121,7 +124,7 @@ class Channels:
     # --- changes
 
     def names_changed(self) -> None:
-        """Drops the caches, because local hosts or other nodes offer other actors than before."""
+        """Drops the caches, because the actors that local hosts or other nodes offer have changed."""
         self._offered, self._groups = None, {}
 
     def changed(self, key: EntryKey, touched: Touched) -> bool:
@@ -165,7 +168,10 @@ class Channels:
                     self._unsettled[actor] = False
 
     def _settle(self, definition: ActorDefinition, *, is_new: bool) -> bool:
-        """Returns False if a subscription that the definition lacks has to stay, because another node offers it."""
+        """Updates an actor's stored subscriptions to match its definition.
+
+        Returns False if a subscription that the definition lacks has to stay, because another node still offers it.
+        """
         actor, is_settled = definition.address, True
         offer = self._remote_offers.offer(actor)
         stored, wanted = list(self.durable.of_actor(actor)), {channel.topic for channel in definition.channels}
@@ -189,7 +195,8 @@ class Channels:
         if ended and wanted:
             self._record_former(actor, topic, ended, begun)
         if ended or begun:
-            # All are added again, so that two nodes that remove each other's actions never leave the set empty.
+            # Every wanted action is added again, so that two nodes that remove each other's actions never leave the set
+            # empty.
             sets.change(actor, topic, add=wanted, remove=ended)
 
     def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:

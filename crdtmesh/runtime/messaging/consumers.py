@@ -1,11 +1,13 @@
 """Competing consumers: which host of a consumer group gets the next durable message.
 
 A group is *shared* if its actor is named and stateless, and its action is not `in_order`. The owner of the group's
-queue then sends each message to one host, on any reachable node, as a call that names the node and the host. Nodes
-announce their consumers with their offers. Older nodes announce none, and so get no such calls.
+queue then sends each message to one host, on any reachable node, as a call that names the node and the host. Each node
+announces its consumers as part of its *offer*, the description of an actor that it hosts. Older nodes announce no
+consumers, and so get no such calls.
 
-Consumers take turns. A consumer is skipped while its window is full, and while it has answered nothing for
-`STALLED_NS` and another consumer has, so a consumer that never acknowledges delays only the messages that it holds.
+Messages are assigned round-robin. A consumer is skipped while its *window*, the limit on its unacknowledged messages,
+is full. It is also skipped if it has not responded for `STALLED_NS` while another consumer is working. A consumer that
+never acknowledges therefore delays only the messages that it already holds.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -22,17 +24,20 @@ from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
 WINDOW_MAX: Final = 64
-"""Messages that one consumer may hold: the window that a host has for one actor."""
+"""The most messages that one consumer may hold. This equals a host's window for one actor."""
 
 WINDOW_MIN: Final = 2
-"""Messages that a consumer may hold however many the others hold, so that slow consumers never starve it."""
+"""A consumer may always hold this many messages, so that slow consumers in its group cannot starve it."""
 
 WINDOW_MEAN: Final = 32
-"""Messages in flight for each consumer of a group that has several. This is less than `WINDOW_MAX`, so that a consumer
-on another node, whose round trip is longer, can hold more and still get an equal share."""
+"""The average number of messages in flight for each consumer, if a group has several consumers.
+
+It is less than `WINDOW_MAX`, so that a remote consumer can hold more than the average. That makes up for its longer
+round trip and gives it an equal share.
+"""
 
 GROUP_WINDOW_MAX: Final = 256
-"""Messages that the dispatcher has in flight for one actor. It is divided, so that stuck consumers cannot fill it."""
+"""The dispatcher's in-flight limit for one actor. Each consumer gets a share, so stuck consumers cannot fill it."""
 
 STALLED_NS: Final = 1_000_000_000
 
@@ -58,7 +63,7 @@ def shared_actions(definition: ActorDefinition) -> list[str]:
 
 
 def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
-    """Returns this node's offer of an actor with the local consumers of its shared groups."""
+    """Returns a copy of this node's offer of an actor that also lists the local consumers of its shared groups."""
     definition = hosts.definition(offer.address) if offer.channels else None
     actions = [] if definition is None else shared_actions(definition)
     if not actions:

@@ -1,21 +1,21 @@
-"""Message blocks: the stored form of the durable messages that wait for a consumer group.
+"""Message blocks: the stored format of the durable messages that wait for a consumer group.
 
 A durable message is a durable call (`runtime.state.durable_calls`) to each subscriber. An entry for each call would
-cost every node 1.5 kB, so each node writes the messages for one group into blocks of up to `MESSAGES_MAX` messages,
-where a message takes about 350 bytes plus its payload:
+cost every node 1.5 kB. Each node therefore writes a group's messages into blocks of up to `MESSAGES_MAX` messages. In a
+block, a message takes about 350 bytes plus its payload:
 
     key      ANCHOR calls TIME parent actor action          hidden from readers, like all companion entries
     ORSet    [position, id, type URL, payload, publisher, reply action], ...
 
 Two rules keep a message from being lost or resurrected when both sides of a partition work on it.
-`simulations.planted.messages` shows the failure without each:
+`simulations.planted.messages` shows what fails if either rule is broken:
 
 1. A message is written once, and then only removed. Attempts are counted in the owner's memory.
 2. Each group has its own copy of a message, and removes only that copy.
 
-An event changes one shard, so a block is in the shard of the state whose turn published the message; the anchor is a
-name that hashes to that shard. A position is the time in milliseconds followed by a counter. It grows with each message
-of a node, and continues from the positions that the node has seen.
+A replication event changes only one shard, so a block is in the shard of the state whose turn published the message;
+the anchor is a name that hashes to that shard. A position is the time in milliseconds followed by a counter. Each new
+position is higher than the positions that the node has assigned or seen before.
 """
 
 import re
@@ -31,14 +31,14 @@ from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress
 
 MESSAGES_MAX: Final = 64
-"""A block is read as a whole when its first message is due, which takes 0.1 ms. Larger blocks save no memory."""
+"""The most messages in a block. A block is decoded as a whole, which takes 0.1 ms. Larger blocks save no memory."""
 
 BYTES_MAX: Final = 64 << 10
 
 _NUMBER_BITS: Final = 12
 _SEPARATOR: Final = "\x1f"
 
-# The canonical bytes of a list that starts with a 64-bit position and an id of 20 bytes, as messages do. Matching this
+# Matches the start of an encoded message: a list that begins with a 64-bit position and a 20-byte id. Matching this
 # is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
@@ -108,7 +108,7 @@ def head_of(element: bytes) -> tuple[int, bytes]:
 
 
 def time_ms(place: int) -> int:
-    """When a message was published, in Unix milliseconds."""
+    """Returns when the message at a position was published, in Unix milliseconds."""
     return place >> _NUMBER_BITS
 
 
@@ -122,7 +122,7 @@ def group_of(block: EntryKey) -> Group | None:
 
 
 def began_at(block: EntryKey) -> int:
-    """Returns a position that is not above that of any message in the block."""
+    """Returns a lower bound for the positions of the messages in a block."""
     text = block.key.partition(CALLS_MARK)[2].partition(_SEPARATOR)[0]
     try:
         return int(text[:16], 16) << _NUMBER_BITS | int(text[16:], 16)
@@ -156,7 +156,7 @@ class Blocks:
         self._open: dict[tuple[int, Group], tuple[EntryKey, int, int]] = {}
 
     def saw(self, place: int, *, wall_ms: int | None) -> None:
-        """Makes later positions exceed that of a stored message, unless it is far ahead of `wall_ms`."""
+        """Advances the position counter to a stored message's position, unless that is far ahead of `wall_ms`."""
         if self._place < place and (wall_ms is None or time_ms(place) <= wall_ms + DRIFT_MS_MAX):
             self._place = place
 

@@ -1,6 +1,7 @@
-"""Publishing and subscribing by clients, and the rule that subscriptions precede publishing.
+"""Handles publish and subscribe requests, so that a durable message reaches every subscription acknowledged earlier.
 
-A durable message is stored for the subscriptions that its node knows. Two waits make these complete:
+A node stores a durable message for the subscriptions that it knows. Two waits ensure that it knows them all, if the
+nodes are reachable:
 
 - A new subscription is acknowledged when every linked node has it on disk, or after `CONFIRM_MS`.
 - A node that may have missed subscriptions, because it has just started or has lost its lease, holds durable messages
@@ -43,7 +44,7 @@ LINKS_NS: Final = 5_000_000_000
 """How long a node that has just started waits for links to a majority before it publishes without one."""
 
 CONFIRM_MS: Final = 2_000
-"""How long a new subscription waits for the linked nodes. A node that is silent for so long has lost its lease."""
+"""How long a new subscription waits for the linked nodes. A node that stays silent this long has lost its lease."""
 
 _RECHECK_NS: Final = 10_000_000
 
@@ -82,9 +83,10 @@ class Publishing:
         self._round = 0
         # When this node noticed that its lease is missing; None while it has the lease.
         self._doubted_ns: int | None = None
-        # Requests of clients and peers that wait, each with the step that returns True when it is done.
+        # Waiting requests of clients and peers, each with a function that retries it and returns True when it is done.
         self._waiting: list[tuple[Turn, Callable[[], bool]]] = []
-        # Answers of hosts that wait. An activation's later answers wait too, because its turns take effect in order.
+        # Handler results that are held back. An activation's later results are held too, because its turns take effect
+        # in order.
         self._held: dict[Activation, list[Answer | Failure]] = {}
         kernel.lease.listeners.append(self._lease_changed)
 
@@ -104,8 +106,8 @@ class Publishing:
     def _has_met_all(self) -> bool:
         """Returns whether this node is linked to all live nodes, and has caught up with them since the last new link.
 
-        A majority is not enough just after a start: a node without a link to this one does not wait for it to confirm
-        a new subscription.
+        Just after a start, a majority is not enough. A peer that has no link to this node yet acknowledges new
+        subscriptions without waiting for this node.
         """
         linked = frozenset(self._routes.reachable)
         if not linked <= self._met:
@@ -121,7 +123,7 @@ class Publishing:
     # --- clients
 
     def send(self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "") -> None:
-        """Publishes a client's message. The reply follows when it was sent or, if it is durable, is on disk."""
+        """Publishes a client's message. Replies once a plain message is sent, or a durable message is on disk."""
         if (turn := self._admit(caller, call_id, system)) is not None:
             turn.operation_id = operation_id
             self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)
@@ -139,7 +141,7 @@ class Publishing:
         return True
 
     def await_ready(self, caller: CallerId, call_id: int) -> None:
-        """Replies as soon as `is_ready`."""
+        """Replies as soon as `is_ready` is True."""
 
         def step(turn: Turn) -> bool:
             if is_ready := self.is_ready:
@@ -150,7 +152,7 @@ class Publishing:
             self._run(turn, partial(step, turn))
 
     def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
-        """Stores a named subscription, and replies when the linked nodes have it: `STATE_CHANGED` if it is new."""
+        """Stores a named subscription, and replies once the linked nodes have it (`STATE_CHANGED` if it is new)."""
         if (turn := self._admit(caller, call_id, actor.system)) is not None:
             self._run(turn, partial(self._subscribe, turn, actor, topic))
 
@@ -204,7 +206,7 @@ class Publishing:
     # --- actors
 
     def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
-        """Applies a host's answers, except those that have to wait because they publish a durable message."""
+        """Applies a host's results. A result that publishes a durable message is held back until `is_ready`."""
         if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
             answers = [each for each in answers if not self._holds(host, each, has_to_wait=self.has_to_wait(each[3]))]
             failures = [each for each in failures if not self._holds(host, each, has_to_wait=False)]
@@ -240,7 +242,7 @@ class Publishing:
     # --- time
 
     def tick(self, *, now_ns: int) -> None:
-        """Continues the requests and answers that wait."""
+        """Retries the waiting requests, and applies the held results once this node is ready."""
         waiting, self._waiting = self._waiting, []
         self._waiting += [(turn, step) for turn, step in waiting if turn.phase is TurnPhase.QUEUED and not step()]
         if self._held and self.is_ready:

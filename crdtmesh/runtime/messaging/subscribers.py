@@ -12,7 +12,8 @@ from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.errors import SubscriptionRefused
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
 
-# Subscribed clients of one node. Their topics are part of its announcement, which every node stores: up to 256 KiB.
+# The most subscribed clients of one node. Their topics are part of its announcement, which every node stores: up to 256
+# KiB.
 SUBSCRIBERS_MAX: Final = 1_024
 
 

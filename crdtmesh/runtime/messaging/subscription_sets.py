@@ -22,10 +22,10 @@ _SEPARATOR: Final = "\x1f"
 
 
 class SubscriptionSets:
-    """The sets below one prefix. Looking up and changing a subscription take O(1).
+    """The subscription sets that share one key prefix. Looking up and changing a subscription take O(1).
 
     Args:
-        name: the start of the keys. The separator after it is not printable, so no other key starts the same way.
+        name: the key prefix. The separator after it is not printable, so no other key starts the same way.
 
     Attributes:
         version: grows with every change.

@@ -1,13 +1,11 @@
-"""Workflow runner: runs a turn's workflow in Spawn's order: side effects, a broadcast, then a pipe or a forward.
+"""Runs a turn's workflow in Spawn's order: side effects, a broadcast, then a pipe or a forward.
 
-A workflow starts when the turn's reply could be sent, which is after the commit of everything that the turn could have
-seen. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A route (pipe or forward) is
-a call whose reply replaces the first actor's reply. The first actor's turn has taken effect however the route ends, so
-a failed route has the outcome `unknown`.
+A workflow starts when the turn's reply could be sent, that is, once everything that the turn could have read is
+committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A route (pipe or
+forward) is a call whose reply replaces the first actor's reply. The first actor's turn has taken effect however the
+route ends, so a failed route has the outcome `unknown`.
 
 All other calls that the node makes itself, such as those of timers and schedules, also go through this module.
-
-Timers and schedules make their calls from here too: this is the node as a caller.
 """
 
 from collections.abc import Callable, Mapping
@@ -164,11 +162,14 @@ class WorkflowRunner:
 
     @property
     def has_replies(self) -> bool:
-        """Whether calls of the node have replies that `run` has not handled yet."""
+        """Whether the node's own calls have replies that `run` has not handled yet."""
         return self._caller.out is not None
 
     def recall(self, number: int) -> bool:
-        """Withdraws a call that has reached neither a host nor a peer; its `done` is not called. Returns True if so."""
+        """Withdraws a call unless it has already reached a host or a peer.
+
+        Returns True if the call was withdrawn, in which case its `done` callback never runs.
+        """
         turn = self._caller.calls.get(number)
         if turn is None or turn.phase is not TurnPhase.QUEUED:
             return False
@@ -179,7 +180,7 @@ class WorkflowRunner:
         return True
 
     def is_in_flight(self, number: int) -> bool:
-        """Whether a call of the node has no reply yet."""
+        """Whether one of the node's own calls has no reply yet."""
         return number in self._caller.calls
 
     def _run(self, turn: Turn, now_ns: int) -> None:
@@ -203,7 +204,8 @@ class WorkflowRunner:
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # Durable effects are still here only if an older node rules out the outbox. They are on disk first, too.
+            # Durable effects get here only if an older node prevents use of the outbox. The reply then waits until they
+            # are on disk.
             is_durable = any(effect.scheduled_ms for effect in workflow.effects)
             (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
         else:

@@ -1,11 +1,13 @@
 """Agreement on a job's owner and outcome. Each record is a linearizable register, as in CASPaxos.
 
-The owner writes an outcome under the ballot that it has, and makes it final when a majority has confirmed it. A claim,
-a takeover and a cancellation by another node are compare-and-sets: a majority promises a higher ballot, and the new
-version adopts any outcome that is found. Voters then refuse the old ballot, so a job has one outcome.
+The owner writes an outcome under its current ballot, and makes the outcome final when a majority has confirmed it.
+Claiming a job, taking it over, and cancelling it from another node are compare-and-sets: a majority promises a higher
+ballot, and the new version adopts any outcome that the voters already have. Voters then refuse the old ballot, so a job
+has one outcome.
 
-No round is needed if the owner's disk decides (`_decides_alone`). The survivor of two voters cannot get a ballot. Its
-outcome is final at once, and yields only to an outcome of the owner.
+No round is needed if no other node can give the job an outcome (`_decides_alone`). If one of exactly two voters is
+unreachable, the other voter (the *survivor*) cannot get a ballot. The survivor's outcome is final at once, and only an
+outcome from the job's owner overrides it.
 """
 
 from collections import OrderedDict
@@ -29,10 +31,16 @@ RETRY_NS: Final = 200_000_000
 """Pause after a round that failed or changed nothing. It is long enough for a competing node to finish its round."""
 
 CANCEL_NS: Final = 15_000_000_000
-"""How long a cancellation is pursued. It outlasts the grace period, after which the survivor of two voters decides."""
+"""How long a node keeps trying to cancel a job.
+
+This is longer than the lease's grace period, after which the survivor of two voters can decide alone.
+"""
 
 ROUNDS_MAX: Final = 128
-"""Ballots that one node requests at once. They share commits, and stay far below a voter's limit on open requests."""
+"""The most ballots that a node requests at once. This is far below a voter's limit on open requests.
+
+Concurrent requests share disk commits.
+"""
 
 
 class _Round(NamedTuple):
@@ -80,7 +88,7 @@ class JobAgreement:
     # --- outcomes
 
     def cancel(self, job: Job, ending: CallFailure) -> None:
-        """Records that a job is to end with this failure, unless it has an outcome; `settle` pursues that."""
+        """Records a request to end a job with this failure, unless it has an outcome. `settle` carries it out."""
         self._cancellations[job.id] = _Cancellation(ending, job.generation, self._kernel.now_ns + CANCEL_NS)
 
     def cancellation(self, job: Job) -> CallFailure | None:
@@ -92,7 +100,7 @@ class JobAgreement:
         return None
 
     def forget(self, job: str) -> None:
-        """Drops what is pending for a job that has ended."""
+        """Drops the pending cancellation and ballot request of a job that has ended."""
         self._cancellations.pop(job, None)
         self._queued.pop(job, None)
 
@@ -146,7 +154,7 @@ class JobAgreement:
             self._queued[job] = None
 
     def start_rounds(self) -> None:
-        """Requests ballots for queued jobs while this node is current."""
+        """Requests ballots for queued jobs while this node holds its lease."""
         while self._queued and len(self._rounds) < ROUNDS_MAX and self._lease.is_current:
             name = self._queued.popitem(last=False)[0]
             record = self._store.find(name)

@@ -1,8 +1,8 @@
-"""The attempts that this node's hosts are running: their start, progress and end, and the isolation of poison jobs.
+"""Runs job attempts on this node's hosts: starts them, records progress and results, and isolates poison jobs.
 
 A job that crashes its host takes the other jobs of that host with it. As with other tasks (`durable.attempts`), a job
-that has seen two crashes is a *suspect*, and a crash counts against a job only if it was the only job or the only
-suspect of its host. A host runs one suspect at a time.
+that was running during two crashes is a *suspect*, and a crash counts against a job only if it was the only job or the
+only suspect of its host. A host runs one suspect at a time.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -181,7 +181,7 @@ class Attempts:
                 self._store.write(record, job)
 
     def next_ns(self) -> int:
-        """When `write_progress` has work; NEVER_NS for never."""
+        """Returns when `write_progress` next has work, or NEVER_NS if no progress is waiting."""
         return min((attempt.write_ns for attempt in self._unwritten.values()), default=NEVER_NS)
 
     # --- stopping
@@ -214,7 +214,7 @@ class Attempts:
         self._stopping.append(attempt)
 
     def take_freed(self) -> list[Kind]:
-        """Returns the kinds for which a handler has really ended since the last call."""
+        """Returns the (actor, action) pairs whose slots were freed since the last call, because a handler returned."""
         if not self._stopping:
             return []
         freed = [each.job.kind for each in self._stopping if each.turn.phase is TurnPhase.DONE]

@@ -22,7 +22,8 @@ class Failover:
     """This node's view of the other owners.
 
     Attributes:
-        failed: owners whose jobs this node may take over or, as the survivor of two voters, run.
+        failed: the owners that have failed. This node may take over their jobs. If it is the survivor of two voters, it
+            may run their jobs without a takeover.
     """
 
     def __init__(self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls) -> None:
@@ -70,14 +71,15 @@ class Failover:
     def is_protected(self, job: Job) -> bool:
         """Whether another node has accepted the job without a majority, and so may have decided its outcome alone.
 
-        The protection ends when that node has failed and is not a voter, for example after `members remove`.
+        Such a job must not be taken over or cancelled from here. This protection ends when that node has failed and is
+        not a voter, for example after `members remove`.
         """
         if not job.is_local or job.node == self._here:
             return False
         return job.node in self._lease.voters or not self.is_orphan(job)
 
     def is_successor(self, job: Job) -> bool:
-        """Whether this node is the one to take over a job. The hash only spreads the work; the ballot decides."""
+        """Whether this node should take over a job. The hash only spreads the work; the ballot decides."""
         address = ActorAddress(MESH_SYSTEM, job.id)
         has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
         if self._store.is_legacy(job):

@@ -1,4 +1,4 @@
-"""The in-memory index of all open jobs of the mesh: by owner, by due time, and counted for placement and monitoring.
+"""In-memory index of the mesh's open jobs by owner and by due time, with counts for placement and monitoring.
 
 It is updated when a job changes, so a node does no periodic work for the jobs of other nodes.
 """
@@ -22,11 +22,11 @@ class _Stage(enum.Enum):
 
 
 class _Group:
-    """The open jobs of one kind.
+    """The open jobs of one kind, that is, of one actor and action.
 
     Attributes:
         waiting: since when each due job has waited, in Unix milliseconds, in the order in which they became due.
-        loads: by owner, the jobs that occupy a slot or are about to.
+        loads: for each owner, the number of jobs that occupy a slot or are about to.
     """
 
     __slots__ = ("kind", "loads", "stages", "waiting")
@@ -124,7 +124,7 @@ class JobIndex:
             heapify(self._delayed)
 
     def _release(self, job: str, before: _Entry, after: _Entry | None) -> None:
-        """Removes what an outdated entry contributed and its successor does not."""
+        """Removes a job's old entry from the counts and lookups, except where its new entry `after` still belongs."""
         group = before.group
         self._count(before, -1)
         if after is None or after.group is not group or after.stage is not _Stage.WAITING:

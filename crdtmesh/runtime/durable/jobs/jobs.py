@@ -1,15 +1,18 @@
 """Jobs: durable calls that run for as long as they take, and whose outcome is stored.
 
-1. A job has one recorded *owner*, at first the node that accepted it. An id that may exist elsewhere is claimed under
-   a ballot before the job starts (`agreement`).
+1. A job has one recorded *owner*, at first the node that accepted it. If the same id may have been submitted at another
+   node, the owner claims the job under a ballot before the job starts (`agreement`).
 2. The owner starts the job on one of its hosts, or transfers it to a node with a free slot (`slots`). It does so while
-   it is current, or after the grace period without a majority (`registry.lease_view`).
-3. A running job stays where it is. If its owner fails, a current voter takes it over under a ballot (`failover`).
-4. The survivor of exactly two voters runs all open jobs without changing their owner.
+   it holds its lease, or once it has had no majority for the grace period (`registry.lease_view`).
+3. A running job stays where it is. If its owner fails, a voter that holds its lease takes the job over under a ballot
+   (`failover`).
+4. If one of exactly two voters is unreachable, the other (the *survivor*) runs all open jobs without changing their
+   owner.
 5. An outcome is reported only when it is final.
 
-Everything is driven by events. `_review` derives from a job's record what this node has to do, and is idempotent. It
-runs when the record changes, when the job becomes due, and when its owner or this node's lease changes state.
+Everything is driven by events. `_review` reads a job's record and takes this node's next step for the job; it is
+idempotent. It runs when the record changes, when the job becomes due, and when its owner or this node's lease changes
+state.
 """
 
 import sys
@@ -57,7 +60,7 @@ _WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
 
 class Jobs:
-    """The jobs of one node, and its view of all others."""
+    """Runs the jobs that this node owns, and tracks the jobs of all other nodes."""
 
     def __init__(
         self,
@@ -87,11 +90,11 @@ class Jobs:
         )
         self._lease_seen = LeaseState.WAITING, 0
         self._check_ns = 0
-        # Kinds that may have both a ready job and a free slot.
+        # Kinds (actor and action) that may have both a ready job and a free slot.
         self._woken: dict[Kind, None] = {}
         # This node's jobs whose next step depends on the state of the lease.
         self._on_lease: dict[str, None] = {}
-        # Jobs to review: as soon as possible, and at a time. Retries also have the due time that they stored.
+        # Jobs to review as soon as possible, jobs to review at a set time, and retries with their stored due time.
         self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
         self._reviews: list[tuple[int, str]] = []
         self._review_ns: dict[str, int] = {}
@@ -102,7 +105,7 @@ class Jobs:
     # --- callers
 
     def find(self, job: str) -> Job | None:
-        """Returns a job as this node knows it, or None. Show it to others only after a commit."""
+        """Returns a job as this node knows it, or None. Wait for a commit before sending it to a client."""
         record = self._store.find(job)
         return None if record is None else record.shown
 
@@ -121,7 +124,7 @@ class Jobs:
         return len(self._attempts) + self._agreement.outcomes_in_flight
 
     def follow(self, caller: CallerId, number: int, job: str, seen: str | None, *, timeout_ms: int) -> None:
-        """Replies to a call when a job has a version other than `seen`; with None, when it has ended."""
+        """Long poll: replies once the job's version differs from `seen` or, if `seen` is None, once the job ends."""
         call = (number, ActorAddress(MESH_SYSTEM, job), "", "", b"", timeout_ms, None)
         turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
         if turn is not None:
@@ -252,13 +255,13 @@ class Jobs:
             return
         if self._agreement.is_in_flight(job.id):
             return
-        # A new ballot would preempt the node that has proposed the outcome and is having it confirmed.
+        # Wait if an outcome was just proposed, because a new ballot would preempt its confirmation.
         if job.ending is None or is_overdue:
             self._agreement.settle(record)
         self._review_after(job.id, CHECK_NS)
 
     def _secure(self, record: Record) -> None:
-        """Claims a submitted job of this node under a ballot, or makes a local job available for takeover."""
+        """Claims an unclaimed job under a ballot, or allows takeovers of a job that was accepted without a majority."""
         job = record.job
         if job.is_claimed and not job.is_local:
             return
@@ -269,7 +272,7 @@ class Jobs:
             self._store.write(record, job._replace(is_local=False))
 
     def _without_call(self, record: Record) -> None:
-        """Handles a job of this node whose call is missing. It waits a day, since the call may be on a stopped node."""
+        """Handles an owned job whose call is missing. It waits a day, because a stopped node may have the call."""
         job = record.job
         ended = next((each for each in record.versions if each.is_final and each.generation == job.generation), None)
         if ended is not None:  # an isolated node has finished it, and cleared the call
@@ -398,7 +401,8 @@ class Jobs:
             self._lease_changed()
             self._review_jobs_of(self._failover.update())
             self._slots.release_holds()
-            # Holds expire without an event, and calls of task actors share slots with jobs.
+            # Recheck all kinds, because no event reports that a transfer pause has ended or that a call of a task actor
+            # has freed a slot.
             self._woken.update(dict.fromkeys(self._ready.kinds))
         self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
         while self._retries and self._retries[0][0] <= now_ns:
@@ -417,7 +421,7 @@ class Jobs:
                 self._review(name, self._store.find(name), is_overdue=True)
 
     def next_ns(self) -> int | None:
-        """When `tick` has work; may be early."""
+        """Returns when `tick` has work; may be early."""
         now_ns = self._kernel.now_ns
         if self._backlog:
             return now_ns

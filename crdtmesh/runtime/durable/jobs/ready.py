@@ -1,4 +1,4 @@
-"""The jobs that this node may start, by kind: the highest priority first, and the oldest among equals."""
+"""Queues the jobs that this node may start, by actor and action: highest priority first, then oldest first."""
 
 import enum
 from collections.abc import Iterable
@@ -12,17 +12,17 @@ _Item: TypeAlias = tuple[int, int, int, str]
 
 
 class Lane(enum.Enum):
-    """Jobs that start under different conditions are queued apart, so that one group never blocks another."""
+    """Jobs that start under different conditions are queued separately, so that one group never blocks another."""
 
     NORMAL = enum.auto()
     SUSPECT = enum.auto()
-    """A host runs only one of these at a time."""
+    """Jobs that are suspected of crashing their hosts. A host runs only one suspect at a time."""
     IMMEDIATE = enum.auto()
     """New jobs that may start before this node has a majority."""
 
 
 class _Heap:
-    """One lane of one kind. Removed items stay in `items` until they reach the top or outnumber the others."""
+    """The heap of one lane of one kind. Removed items stay until they reach the top or outnumber the live items."""
 
     __slots__ = ("count", "items", "kind", "lane")
 

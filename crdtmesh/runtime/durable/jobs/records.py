@@ -1,4 +1,4 @@
-"""The stored format of a job: its record, an LWWMap, and its call, a companion entry in the same shard.
+"""The stored format of a job: a record (an LWWMap) and a call (a companion entry in the same shard).
 
 The map holds *versions* of the job. Each version is a complete `Job` under a key that only one node at a time writes,
 and readers take the version with the highest rank. Clocks therefore never decide who owns a job or how it ended.
@@ -15,7 +15,8 @@ and readers take the version with the highest rank. Clocks therefore never decid
 `failover:NODE` records a survivor's attempt. It has no rank, because it does not change the owner.
 
 The event that writes a final version also clears the call, so a job is never lost between the two. Retrying a dead
-letter restores the call with the next *generation* in its notes. A higher generation outranks every older version.
+letter restores the call with the next *generation* number in its `notes` field. A higher generation outranks every
+older version.
 """
 
 import enum
@@ -55,7 +56,7 @@ FINAL: Final = "final:"
 LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
 
 GENERATION_NOTE: Final = "generation"
-"""In the notes of a dead letter's call: the generation that a retry starts."""
+"""The key in a dead letter's `notes` that holds the generation which a retry starts."""
 
 CANCELLED: Final = CallFailure(
     *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
@@ -112,7 +113,7 @@ class Job(NamedTuple):
         crashes: how many hosts crashed while it was running, up to `SUSPECT_LOSSES`.
         is_claimed: the owner may start it, because a majority has confirmed the ballot or the id cannot exist twice.
         is_local: it was accepted without a majority. No other node may take it over or cancel it.
-        is_placed: it has been transferred or started, so it stays wherever a slot is free.
+        is_placed: it has been transferred or started, so it is not transferred again if its owner has a free slot.
         reason: why the last attempt failed, while the job waits for a retry.
         traceback: the traceback of the attempt that ended the job.
         ending: the proposed or final outcome.
@@ -148,7 +149,7 @@ class Job(NamedTuple):
 
     @property
     def is_suspect(self) -> bool:
-        """Whether it may be the job that crashes hosts."""
+        """Whether the job is suspected of crashing its hosts."""
         return self.crashes >= SUSPECT_LOSSES
 
     @property
@@ -211,7 +212,7 @@ def label_of(ballot: Ballot) -> str:
 
 
 def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
-    """Orders versions as in the table above. Among submissions, the one that has progressed further ranks higher."""
+    """Returns a version's sort key; see the module's table. Among submissions, more progress ranks higher."""
     if job.label.startswith(SUBMITTED):
         return job.generation, int(job.is_final), job.ending is not None, job.attempt > 0, not job.is_local, job.label
     if job.label == LEGACY:
@@ -246,7 +247,10 @@ def legacy_target(job: Job) -> Operation:
 
 
 def versions_in(job: str, record: Mapping[str, Any]) -> list[Job]:
-    """Returns the readable versions in a record. A legacy version is not final yet, because its call decides that."""
+    """Returns the readable versions in a record.
+
+    A legacy version is never marked final here, because that depends on whether its call is still stored.
+    """
     found = [_version(job, key, value) for key, value in record.items() if key not in LEGACY_KEYS]
     if "job" in record:
         found.append(_legacy_version(job, record))

@@ -1,8 +1,8 @@
 """Chooses where a due job runs: at a host of this node, or at another node that has a free slot.
 
 A host has `limit` slots for each action. A slot is occupied until the host reports that the handler has ended, even if
-the job was cancelled long before. Other nodes announce their slots with their offers, and their load is known from the
-replicated records.
+the job was cancelled long before. Other nodes announce their slots together with the actors that they host, and their
+load is known from the replicated records.
 """
 
 from collections.abc import Collection
@@ -19,8 +19,11 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 
 HOLD_NS: Final = 1_000_000_000
-"""How long a node holds jobs after it has received one. Views of free slots lag, so without this pause two nodes could
-transfer a job back and forth as fast as their link allows."""
+"""The length of a *hold*: after receiving a job, a node transfers no `is_placed` job of that kind for this long.
+
+Each node's view of free slots lags, so without this pause two nodes could transfer a job back and forth as fast as
+their link allows.
+"""
 
 
 class Slots:
@@ -53,7 +56,8 @@ class Slots:
         """Returns a host of this node, the name of another node, or None if the job has to wait.
 
         Args:
-            with_suspect: hosts that are running a suspect. They get no second one, so that a crash has one culprit.
+            with_suspect: hosts that are running a suspect. A suspect is a job that may be crashing hosts. Each host
+                runs only one, so that a crash has one culprit.
             may_transfer: another node may become the owner.
         """
         kind, hosts = job.kind, self._usable_hosts(job)
@@ -89,7 +93,7 @@ class Slots:
         return [host for host in hosts if not host.is_finishing and job.action in host.definition(job.actor).actions]
 
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
-        """Returns the lowest ratio of load to slots among the other nodes, and that node; an empty name if none.
+        """Returns the load per slot and the name of the least loaded other node. The name is empty if there is none.
 
         An older node announces no slots. It is assumed to have `limit` of them, and gets legacy jobs only.
         """

@@ -20,7 +20,7 @@ TTL_MS_DEFAULT: Final = 24 * 3_600_000
 """How long a result is stored by default. A caller that asks for it the next morning still gets it."""
 
 _CACHED_MAX: Final = 1_024
-"""Decoded records that are cached: more than a node works on within one commit."""
+"""The size of the cache of decoded records. A node works on fewer records than this within one commit."""
 
 _CLEAR: Final = (Operation("clear"),)
 
@@ -33,7 +33,7 @@ class Record(NamedTuple):
 
     Attributes:
         job: the version with the highest rank. Its counters include the attempts of failovers.
-        failovers: the open failover versions of the same generation.
+        failovers: the unfinished versions that the survivor of two voters wrote in the same generation.
         versions: all versions.
         keys: all keys of the map.
         has_call: the call is stored here. It may arrive after the record, because events are not delivered in order.
@@ -47,12 +47,12 @@ class Record(NamedTuple):
 
     @property
     def shown(self) -> Job:
-        """The version that clients see: a running failover if there is one."""
+        """The version that clients see: a running failover version if there is one, otherwise `job`."""
         return next((each for each in self.failovers if each.run.is_running), self.job)
 
 
 class _Cached(NamedTuple):
-    """A decoded record, which is valid while the record and the call are these entries in these versions."""
+    """A cached record. It is valid while the record's entry and the call's entry are both unchanged."""
 
     record: Record
     view: EntryView
@@ -68,7 +68,7 @@ class JobStore:
         index: the index of the open jobs.
         results_bytes: the size of all stored results.
         marked_running: jobs whose record says that they run at this node.
-        accepted_alone: local jobs with a new id that this process has accepted and not yet started.
+        accepted_alone: jobs with a new id that this process has accepted without a majority and not yet started.
     """
 
     def __init__(self, kernel: Kernel, add_dead_letter: AddDeadLetter) -> None:
@@ -140,7 +140,10 @@ class JobStore:
         return Record(job, tuple(failovers), tuple(versions), tuple(value), has_call)
 
     def _resolve_legacy(self, job: Job, value: Any) -> Job:
-        """A legacy job is open while its call exists, unless the call belongs to a repeated submission."""
+        """Decides whether a legacy job has ended.
+
+        The job is open while its call exists, unless the call belongs to a repeated submission.
+        """
         if self._replica.peek(job.call_key) is None:
             if job.ending is None:  # an older node has dropped the call; the owner stores the outcome
                 return job._replace(ending=records.DROPPED, is_final=True, run=Run(is_running=True))
@@ -215,7 +218,7 @@ class JobStore:
         return self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms))
 
     def finish(self, record: Record, job: Job) -> None:
-        """Makes the outcome of a version final, in the event that clears its call or makes it a dead letter."""
+        """Makes a version's outcome final. The same event clears the job's call or turns it into a dead letter."""
         job = self._upgraded(job)._replace(is_final=True, run=job.run._replace(is_running=False, lost_count=0))
         operations = records.operations(job)
         if job.label != LEGACY:
@@ -277,7 +280,7 @@ def _reset(job: Job) -> Job:
 
 
 def _with_attempts_of(failover: Job, job: Job) -> Job:
-    """Returns the job with the counters of a failover that has made more attempts."""
+    """Returns the job with a failover version's counters, unless that version has made fewer attempts."""
     if failover.attempt < job.attempt:
         return job
     return job._replace(

@@ -32,15 +32,15 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 
 JOBS_MAX: Final = 100_000
-"""Open jobs in the mesh. Each takes about two kilobytes plus its arguments, on every node."""
+"""The most open jobs in the mesh. Each takes about two kilobytes plus its arguments, on every node."""
 
 ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The size of all stored results. Every node holds them in memory."""
+"""The limit on the total size of stored results. Every node holds them in memory."""
 
 AT_ONCE_MS: Final = 10
 """A job that is due this soon counts as due at once. It covers the time between reading a request and storing it."""
 
-# The numbers in a submission's metadata: the name in messages and notes, and the range.
+# The numeric options in a submission's metadata: each option's name (for errors and the call's `notes`) and range.
 _NUMBERS: Final = {
     JOB_TTL_METADATA: ("ttl_ms", 1, TTL_MS_MAX),
     JOB_TIMEOUT_METADATA: ("timeout_ms", 1, TTL_MS_MAX),
@@ -78,7 +78,8 @@ class Submissions:
         job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
-        # A record may arrive without its call, which may even be lost with a disk. Then this submission supplies it.
+        # A record may arrive without its call, and the call may even have been lost with a disk. A repeated submission
+        # then supplies the call.
         if problem is None and (known is None or not (known.has_call or known.job.is_final)):
             metadata[OPERATION_METADATA] = name
             job = self._first_version(job._replace(priority=numbers.pop("priority", 0)), is_new=is_new)

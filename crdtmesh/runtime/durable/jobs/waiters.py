@@ -21,7 +21,7 @@ class JobWaiters:
         self._sweep_at = _SWEEP_MIN
 
     def add(self, turn: Turn, name: str, seen: str | None) -> None:
-        """Registers a call that waits for a version other than `seen`; with None, for the end of the job."""
+        """Registers a call that waits until the job's version differs from `seen`. With None it waits for the end."""
         turn.kind = TurnKind.OWN
         if len(self._waiting) >= self._sweep_at:
             self._sweep()

@@ -1,4 +1,4 @@
-"""Durable messages as a source of the delivery core, modelled on the consumers of NATS JetStream.
+"""Durable messages as a `Source` of tasks for the dispatcher, modelled on the consumers of NATS JetStream.
 
 Each consumer group has its own copy of a message, which is written once and then only removed. A full backlog refuses
 new messages, unless its subscriber has been gone for an hour.

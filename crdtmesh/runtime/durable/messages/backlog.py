@@ -1,7 +1,7 @@
 """The backlog of one consumer group: the sizes of its blocks, and which of its messages is next.
 
-Every node counts the blocks. Only a node that delivers the group reads them, and it reads a block only when the block's
-first message could be the next.
+Messages are stored in *blocks* (`messaging.message_blocks`). Every node tracks the sizes of the blocks. Only a node
+that delivers the group's messages decodes a block, and only when the block may contain the next message.
 """
 
 from collections.abc import Iterable, Mapping
@@ -30,7 +30,7 @@ class Backlog:
     Attributes:
         blocks: for each block, its first possible position, its number of messages and its size in bytes.
         count, size_bytes: the totals.
-        taken: the messages that the dispatcher has, by operation id.
+        taken: the messages that were handed to the dispatcher, by operation id.
         hosted_ns: when the group was last seen to have a host, or when its backlog began.
     """
 
@@ -46,7 +46,7 @@ class Backlog:
         self._read: set[EntryKey] = set()
         self._next: list[Stored] = []
         self._skipped: list[Stored] = []
-        # Repeated messages, which wait until the taken message with their operation id has ended.
+        # Duplicates by operation id. They wait until the taken message with the same id has ended.
         self._repeated: dict[bytes, list[Stored]] = {}
 
     def elements(self, block: EntryKey) -> Mapping[bytes, Any]:
@@ -55,7 +55,7 @@ class Backlog:
         return {} if view is None else view.store.keys
 
     def dot_of(self, stored: Stored) -> Dot:
-        """Returns the event that wrote a message."""
+        """Returns the dot of the replication event that wrote a message."""
         return min(dots_of(self.elements(stored.block)[stored.element]))
 
     def changed(self, block: EntryKey, elements: Mapping[bytes, Any], added: Iterable[bytes]) -> None:
@@ -73,7 +73,7 @@ class Backlog:
         elif is_new:
             heappush(self._unread, (began, block))
         if len(self._next) + len(self._skipped) + len(self._unread) > 2 * self.count + 1_024:
-            self._rebuild()  # another node has delivered these
+            self._rebuild()  # most items in the heaps are stale, because another node has delivered them
 
     def _rebuild(self) -> None:
         self._unread = [(began, block) for block, (began, _, _) in self.blocks.items()]
@@ -131,7 +131,7 @@ class Backlog:
                 heappush(self._next, each)
 
     def oldest_blocks(self) -> list[EntryKey]:
-        """Returns the blocks in the order in which they began."""
+        """Returns the blocks, oldest first."""
         return sorted(self.blocks, key=self.blocks.__getitem__)
 
     def oldest_ms(self) -> int:

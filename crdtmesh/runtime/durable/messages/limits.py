@@ -1,8 +1,8 @@
 """The limits of a backlog. A full backlog refuses new messages, so an acknowledged message is not dropped to make room.
 
-The exception is a subscriber that has had no host for an hour. It may be gone permanently, and must not block the topic
-for the others. Its oldest messages are dropped when its backlog is full or they are too old, and each drop leaves a
-dead letter with the count.
+The exception is an *abandoned* subscriber, which has had no host for an hour. It may be gone permanently, and must
+not block the topic for other subscribers. Its oldest messages are dropped when its backlog is full or they are too old,
+and each drop leaves one dead letter that says how many messages were dropped.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,7 +31,7 @@ SWEEP_NS: Final = 60_000_000_000
 """How often each backlog is checked for a host and for its age."""
 
 ABANDONED_NS: Final = 3_600_000_000_000 + SWEEP_NS
-"""An hour, plus the time for which a host may have stayed after it was last seen."""
+"""How long a group must lack a host to be abandoned: an hour, plus one sweep in which a host may go unnoticed."""
 
 # A full backlog is reduced by this fraction at once, so that a busy topic does not flood the dead letters.
 _DROPPED_PART: Final = 10
@@ -65,7 +65,10 @@ class BacklogLimits:
         self.give_up: Callable[[ScheduledCall, CallFailure], None] | None = None
 
     def refusal(self, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
-        """Returns why a message cannot be added to all of these backlogs, or None after making room for it."""
+        """Returns why a message is refused, or None if all these backlogs accept it.
+
+        If only abandoned backlogs are full, their oldest messages are dropped to make room.
+        """
         full = [
             each
             for each in backlogs
@@ -98,7 +101,7 @@ class BacklogLimits:
             )
 
     def _is_abandoned(self, backlog: Backlog) -> bool:
-        """Returns whether a group has had no host for an hour, in a view of the members that can be trusted."""
+        """Returns True if a group has had no host for an hour and this node's view of the members is reliable."""
         self.note_host(backlog)
         return backlog.hosted_ns + ABANDONED_NS <= self._kernel.now_ns and self._kernel.lease.may_take_over
 
@@ -115,7 +118,7 @@ class BacklogLimits:
         return found
 
     def _drop(self, backlog: Backlog, dropped: Sequence[tuple[EntryKey, bytes]], why: str) -> None:
-        """Removes messages. The first becomes a dead letter that counts them all."""
+        """Drops messages. Only the first message becomes a dead letter, whose reason says how many were dropped."""
         task = task_of(backlog.group, *dropped[0]) if dropped else None
         if task is None or self.give_up is None:
             return

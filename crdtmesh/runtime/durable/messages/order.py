@@ -1,13 +1,14 @@
 """Decides when an ordered subscriber must wait, because an earlier message from the same node may be missing.
 
-A message may arrive by a push while the message before it waits for a repair. Two checks detect that:
+A message may arrive by a push while its predecessor is still waiting for anti-entropy. Two checks detect that, both
+based on *runs*, the lifetimes of a node's process:
 
-- Within one run of the publishing node, its events in a shard are numbered, so a gap is visible.
-- A gap before a new run is not visible. Before the first message of each run, this node therefore catches up with all
-  linked peers.
+- Within one run, the publishing node numbers its replication events in each shard, so a gap is visible.
+- A gap at the end of the previous run is not visible. Before the first message of each run, this node therefore catches
+  up with all linked peers.
 
-A message waits as long as a linked peer has what is missing. Otherwise it waits for `MISSING_NS_MAX` from its arrival,
-because a node that has lost its disk may have written events that exist nowhere.
+A message waits as long as a linked peer has the missing events. Otherwise it waits for `MISSING_NS_MAX` from its
+arrival, because a node that has lost its disk may have written events that exist nowhere.
 """
 
 from collections import deque
@@ -24,12 +25,13 @@ GAP_RECHECK_NS: Final = 100_000_000
 
 MISSING_NS_MAX: Final = 15_000_000_000
 
-# How many runs, and runs within shards, are remembered, at about 200 bytes each. Forgetting only causes another wait.
+# How many runs, and (shard, run) pairs, are remembered, at about 200 bytes each. Forgetting one only causes another
+# wait.
 _SOURCES_MAX: Final = 16_384
 
 
 class MessageOrder:
-    """Tracks up to where the messages of each publishing node are complete.
+    """Tracks, for each publishing node, the point up to which no message is missing.
 
     Args:
         linked: returns the peers that this node has links to.
@@ -40,7 +42,8 @@ class MessageOrder:
         self._replica = kernel.replica
         self._remote_offers = remote_offers
         self._linked = linked
-        # By shard and run: up to where its events are here or were waited for, and when later events arrived.
+        # By shard and run: the dot up to which all events have arrived or timed out, and the arrival times of the
+        # events after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
         # By replica id: when its first message arrived. A run is `_cleared` once its earlier runs' messages are here.
@@ -51,14 +54,14 @@ class MessageOrder:
         self._covered: set[bytes] = set()
 
     def arrived(self, block: EntryKey, dot: Dot) -> None:
-        """Starts the waiting times of a message, so that they also run while earlier messages are delivered."""
+        """Starts a message's timeouts on arrival, so that they run while earlier messages are being delivered."""
         if len(self._arrived_ns) >= _SOURCES_MAX:
             self._arrived_ns, self._cleared, self._covered = {}, set(), set()
         self._arrived_ns.setdefault(self._replica.writer_of(block, dot), self._kernel.now_ns)
         self._has_gap(block, dot)
 
     def must_wait(self, block: EntryKey, dot: Dot) -> bool:
-        """Returns whether the message that this event wrote may be preceded by a message that is not here."""
+        """Returns whether the message with this dot must wait, because an earlier message may not have arrived."""
         return self._lacks_earlier_run(self._replica.writer_of(block, dot)) or self._has_gap(block, dot)
 
     def _lacks_earlier_run(self, run: bytes) -> bool:
@@ -80,7 +83,7 @@ class MessageOrder:
         return False
 
     def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
-        """Returns whether to wait for an event that the same run made before this event, in the same shard."""
+        """Returns whether this node is still waiting for an earlier event from the same run and shard."""
         now_ns = self._kernel.now_ns
         source = block.system, self._replica.shard_of(block), dot >> DOT_BITS
         before = self._complete.get(source, dot >> DOT_BITS << DOT_BITS)

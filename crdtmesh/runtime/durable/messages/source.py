@@ -1,8 +1,9 @@
 """Durable messages: stores a message for each consumer group, and hands the waiting messages to the dispatcher.
 
-Each subscribing action of an actor is one partition. It has one backlog, or several if the action was renamed while
-messages were stored under its former name (`Channels.current_action`). Messages are handed out by position: one at a
-time for an ordered subscriber, and within the consumers' windows for a shared group (`messaging.consumers`).
+Each subscribing action of an actor is one `Partition` of the dispatcher. A partition has one backlog, or several if the
+action was renamed while messages were stored under its former name (`Channels.current_action`). Messages are handed out
+in publishing order. An ordered subscriber gets one message at a time. A group whose hosts share the messages gets as
+many as the hosts' windows allow (`messaging.consumers`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -43,9 +44,10 @@ from crdtmesh.runtime.work_counts import Lag
 from crdtmesh.runtime.workflow import Broadcast
 
 TAKEN_MAX: Final = 1_024
-"""Messages of one group that are in flight or wait for a retry. More failing messages than this hold up the others."""
+"""The most messages of one group that are in flight or await a retry. If this many keep failing, the rest wait."""
 
-# The bytes of an operation id that name the publishing turn, and for how many turns a copy is remembered.
+# For `_remove_if_copy`: how many leading bytes of an operation id identify the publishing turn, and how many turns are
+# remembered.
 _TURN_BYTES: Final = 12
 _COPIES_MAX: Final = 4_096
 
@@ -68,8 +70,8 @@ class DurableMessages:
         self.linked: Collection[str] = ()
         self.limits = BacklogLimits(kernel, self.has_host)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
-        # The backlogs by their stored group, each stored group's current group (which differs after an action was
-        # renamed), and the backlogs by current group.
+        # A group's *current* name differs from its stored name after its action was renamed. These map a stored group
+        # to its backlog, a stored group to its current group, and a current group to its backlogs.
         self._backlogs: dict[Group, Backlog] = {}
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
@@ -101,7 +103,7 @@ class DurableMessages:
         """Yields a message as outbox calls, one for each group.
 
         Args:
-            source: the publisher; without a name for a client.
+            source: the publisher. Its name is empty if the publisher is a client.
             turn: the prefix of the names of all outbox calls of the turn.
             state: the entry in whose shard the calls are stored.
         """
@@ -293,7 +295,7 @@ class DurableMessages:
     # --- for operators
 
     def counts(self) -> list[tuple[Group, int, int]]:
-        """Returns each group with its number of messages, and when the oldest was published, in Unix milliseconds."""
+        """Returns each group, its number of messages, and its oldest message's publish time in Unix milliseconds."""
         return [
             (group, sum(each.count for each in backlogs), min(each.oldest_ms() for each in backlogs))
             for group, backlogs in self._merged.items()

@@ -1,4 +1,4 @@
-"""A stored message as a task of the delivery core."""
+"""Converts a stored message into a task for the dispatcher."""
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
