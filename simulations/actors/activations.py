@@ -1,7 +1,7 @@
-"""Sampler of activations: notes on which nodes each actor is active, a few times per virtual second.
+"""Samples on which nodes each actor is active, a few times per virtual second.
 
-Two nodes may have an activation of one actor while they see different offers of it. As soon as both have seen the same
-offers for a moment, one of them must have given the activation up, or be draining it: turns in flight end first.
+Two nodes may both activate an actor while they disagree about which nodes offer it. Shortly after they agree, one of
+them must have ended its activation or be draining its turns in flight.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 LOOK_NS: Final = 200 * MILLISECOND_NS
 
-# A view that changed wakes the engine at once; a loop that lags takes a few turns of its own.
+# A changed view wakes the engine at once, but a lagging loop needs a few iterations.
 GRACE_NS: Final = 2 * SECOND_NS
 
 View = tuple[str, ...]
@@ -33,7 +33,7 @@ class ActivationSampler:
         self._scheduler = scheduler
         self._book = book
         self._history = history
-        # Since when the nodes that have an actor active see the same, by actor and those nodes.
+        # For each actor and set of nodes where it is active: their common view, and since when they have agreed.
         self._equal_since: dict[tuple[str, tuple[str, ...]], tuple[View, int]] = {}
         scheduler.after(LOOK_NS, self._look)
 
@@ -66,11 +66,11 @@ class ActivationSampler:
 
 
 def active(node: SimulatedNode) -> list[tuple[ActorAddress, View]]:
-    """The actors that may be active once only and are active at a node, and who offers each as that node sees it."""
+    """Returns the single-activation actors that are active at a node, each with the node's view of who offers it."""
     runtime = runtime_of(node)
     if runtime is None:
         return []
-    # Private, since production has no use for it: a core that told what it promises would prove nothing.
+    # Reads private state, because a checker that relied on what the core reports would prove nothing.
     hosts, directory = runtime._hosts, runtime._remote_offers
     found = []
     for address, activation in runtime._lifecycle.activations.items():
@@ -83,5 +83,5 @@ def active(node: SimulatedNode) -> list[tuple[ActorAddress, View]]:
 
 
 def runtime_of(node: SimulatedNode) -> Runtime | None:
-    """The runtime of a node that has come so far."""
+    """Returns a node's runtime, or None if the node is still starting."""
     return node.engine.runtime if node.is_ready else None

@@ -4,7 +4,7 @@
 |---|---|---|---|
 | `ledger-N` | opaque, with a history | at a majority | at its owner |
 | `diary-0` | opaque | at `local` | at its owner |
-| `pool-0` | opaque | at `local` | at another node too when its owner is out of reach |
+| `pool-0` | opaque | at `local` | at another node too when its owner is unreachable |
 | `peace-0` | opaque | at a majority, with an action that merges the losing value | at its owner |
 | `cart`, its instances `cart-N` | opaque | at a majority | at its owner |
 | `clock`, its instances `clock-N` | opaque, with a timer | at a majority | at its owner |
@@ -12,8 +12,8 @@
 | `gong` | opaque | at a majority | at its owner |
 | `chime` | opaque, with schedules | at a majority | at its owner |
 
-Nobody calls the gong but turns of the others, for later: its state has the numbers of their calls. Nobody calls the
-chime but its schedules: its state has the times of their ticks.
+The gong gets only delayed calls from the turns of other actors, and stores the numbers of their calls. The chime is
+called only by its schedules, and stores the times of their occurrences.
 """
 
 import asyncio
@@ -94,7 +94,7 @@ class ActorHandlers:
         self._clock = clock
 
     async def note(self, ctx: Context[Any], number: int) -> int:
-        """Writes a number down, and counts them."""
+        """Appends a number to the state and returns the count."""
         plan, rng = self._plan, self._rng
         is_shelf = ctx.actor == SHELF
         numbers = [int(text) for text in ctx.state] if is_shelf else ctx.state.get(NUMBERS, [])

@@ -1,6 +1,6 @@
-"""Checkers of actors with one activation: pure functions of the recorded calls, the history and the final states.
+"""Checkers of single-activation actors: pure functions of the recorded calls, the history and the final states.
 
-Each returns sentences about broken promises, none when the promise was kept.
+Each returns one message for each violation.
 """
 
 from collections import Counter
@@ -15,7 +15,7 @@ from simulations.actors.history import ActorCall, ActorHistory, FinalActor, Turn
 from simulations.clients.history import History, Outcome
 
 MARGIN_NS: Final = 500_000_000
-"""Between a majority's word and the turn that goes by it: a way to the host and back."""
+"""Allowance for a round trip to the host between a majority confirmation and the turn that relies on it."""
 
 Finals = Mapping[str, Mapping[str, FinalActor]]
 """By node, what it holds of each actor."""
@@ -36,7 +36,7 @@ def active_once(book: ActorHistory, history: History, finals: Finals) -> list[st
 
 
 def nothing_lost(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """What was acknowledged is in the state or among what was put aside, on every node."""
+    """An acknowledged call is in the state or in a losing sibling, on every node."""
     runs = book.runs_of()
     return [
         f"ask {ask.number} of {ask.actor.name} was acknowledged by {ask.node} and is nowhere on {node}"
@@ -48,9 +48,9 @@ def nothing_lost(book: ActorHistory, history: History, finals: Finals) -> list[s
 
 
 def nothing_invented(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """What was refused as not applied is not in the state, and nothing is there twice.
+    """A call that was refused as not applied is not in the state, and no immediate call is there twice.
 
-    It may be among what was put aside: a call is refused when its activation was overtaken, whose value then lost.
+    A refused call may be in a losing sibling, because calls are refused when their activation is preempted.
     """
     del history
     failures = []
@@ -68,7 +68,7 @@ def nothing_invented(book: ActorHistory, history: History, finals: Finals) -> li
 
 
 def run_once(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """A handler that has run for a call is not run for it again, but for one that is kept for later, or repeated."""
+    """A handler runs at most once for a call, unless the call is delayed or was retried."""
     del history, finals
     return [
         f"ask {number} of {runs[0].name} ran on {', '.join(run.node for run in runs)}"
@@ -78,11 +78,11 @@ def run_once(book: ActorHistory, history: History, finals: Finals) -> list[str]:
 
 
 def seen_by_the_next(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """A turn sees every turn of its own node, or from before its activation, that was acknowledged at a majority.
+    """A turn sees every majority-acknowledged turn that ran on its node or before its activation.
 
-    What other activations do meanwhile, while views differ, it can't see. Nor what lost against a write that neither
-    saw it nor was seen by it: that is a conflict, and puts it aside. But an activation asks a majority again and again,
-    so both excuse only what was acknowledged a moment before, and a shorter one if the caller was told what it saw.
+    It may miss turns of other activations while views differ, and turns that lost against a concurrent write and became
+    losing siblings. An activation keeps revalidating with a majority, so both exceptions cover only very recent turns.
+    The window is shorter if the caller received the turn's result.
     """
     del finals
     last = {number: runs[-1] for number, runs in book.runs_of().items()}
@@ -110,16 +110,16 @@ def seen_by_the_next(book: ActorHistory, history: History, finals: Finals) -> li
 
 
 def later_but_not_never(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """A call for later that was acknowledged is made."""
+    """An acknowledged delayed call runs."""
     del finals
     unmade = book.unmade(history, wall_ms=book.patience_ms)
     return [f"ask {ask.number} of {ask.actor.name}, kept by {ask.node}, was never made" for ask in unmade]
 
 
 def kept_calls_are_made(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """What a turn asked for later is done if its caller was told that it counts.
+    """A delayed call that a turn requested runs if the turn was acknowledged.
 
-    A clock that was far ahead when the turn ran may put the call off by as much.
+    A clock that was far ahead during the turn may postpone the call by its error.
     """
     return [
         f"ask {ask.number} is in the state of {ask.actor.name} on {node}, and what it asked for later was never done"
@@ -132,13 +132,13 @@ def kept_calls_are_made(book: ActorHistory, history: History, finals: Finals) ->
 
 
 def kept_calls_have_a_turn(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """What a turn asked for later is done only if the turn counts, and once."""
+    """A delayed call that a turn requested is applied only if the turn took effect, and at most once."""
     failures = []
     for ask in _ringing(book, history):
         for node, kept in finals.items():
             count = kept[GONG].state.count(ask.number)
             final = kept[ask.actor.name]
-            # What lost against a higher ballot was put aside, and its caller told to call again.
+            # A turn that lost against a higher ballot became a losing sibling, and its caller was told to retry.
             counts = ask.number in final.state or (ask.actor.name in LOCAL and ask.number in final.aside)
             if count and not counts:
                 failures.append(
@@ -150,7 +150,7 @@ def kept_calls_have_a_turn(book: ActorHistory, history: History, finals: Finals)
 
 
 def ticks_run_once(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """A tick of a schedule has its effect once."""
+    """Each occurrence of a schedule takes effect at most once."""
     del book
     return [
         f"the tick of second {tick_s} has run {count} times on {node}"
@@ -161,7 +161,7 @@ def ticks_run_once(book: ActorHistory, history: History, finals: Finals) -> list
 
 
 def claimed_ticks_run(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """The call of a tick that was claimed is made, whoever stops."""
+    """The call of a claimed occurrence runs, whichever node stops."""
     last_ns = max((lost_ns for _, lost_ns in history.wipes), default=0)
     return [
         f"the tick of second {tick_s} was claimed, and its call was never made on {node}"
@@ -172,7 +172,7 @@ def claimed_ticks_run(book: ActorHistory, history: History, finals: Finals) -> l
 
 
 def each_event_once(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """The history of an actor has each call that changed its state, once and in order, and no place two of them."""
+    """An actor's history has each call that changed its state, once and in order, under a unique sequence number."""
     del history
     return book.doubled + [
         f"the state of {name} on {node} has the calls {kept.state}, and its history {kept.told}"
@@ -183,7 +183,7 @@ def each_event_once(book: ActorHistory, history: History, finals: Finals) -> lis
 
 
 def _ringing(book: ActorHistory, history: History) -> Iterator[ActorCall]:
-    """The calls whose turns ask for one for later, and that no disk was lost after."""
+    """Yields the calls that request a delayed call and that began after the last disk loss."""
     last_ns = max((lost_ns for _, lost_ns in history.wipes), default=0)
     return (ask for ask in book.asks if ask.rings and ask.invoked_ns > last_ns)
 
@@ -204,12 +204,12 @@ CHECKERS: Final[tuple[Checker, ...]] = (
 
 
 def check_actors(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """All of them, at most a few sentences of each."""
+    """Runs all checkers and returns the first few violations of each."""
     return [f"{checker.__name__}: {text}" for checker in CHECKERS for text in checker(book, history, finals)[:5]]
 
 
 def check_in_peace(book: ActorHistory) -> list[str]:
-    """What must not happen where nothing goes wrong."""
+    """Runs the checks that hold only without faults."""
     runs = book.runs_of()
     return [
         *(
@@ -226,7 +226,7 @@ def check_in_peace(book: ActorHistory) -> list[str]:
 
 
 def promised(ask: ActorCall, runs: tuple[TurnRun, ...] | list[TurnRun], history: History) -> bool:
-    """Whether the mesh owes it: the same rule as `History.promised`."""
+    """Whether the call is guaranteed to survive, by the rule of `History.promised`."""
     if ask.outcome is not Outcome.OK or not runs:
         return False
     needed = 1 if ask.actor.name in LOCAL else ask.needed
@@ -235,7 +235,7 @@ def promised(ask: ActorCall, runs: tuple[TurnRun, ...] | list[TurnRun], history:
 
 
 def _is_excused(ask: ActorCall, run: TurnRun, history: History) -> bool:
-    """A majority that has lost a disk since may not meet the next one."""
+    """Whether a disk was lost between the call and the turn, so that their quorums may not intersect."""
     return any(ask.invoked_ns <= lost_ns <= run.began_ns for _, lost_ns in history.wipes)
 
 

@@ -24,7 +24,7 @@ TIMEOUT_MS_MAX: Final = 20_000
 REFUSAL_NS: Final = MILLISECOND_NS
 AGAIN_NS: Final = 100 * MILLISECOND_NS
 
-# Of the calls whose turns ask for more, so many are repeated until their outcome is known.
+# Share of the calls that request a delayed call and are retried until their outcome is known.
 REPEATED: Final = 0.7
 
 # An instance is named by its template, or by its own name once it is known.
@@ -40,12 +40,12 @@ class Nodes(Protocol):
 
     @property
     def names(self) -> Sequence[str]:
-        """Of all nodes, up or down."""
+        """Names of all nodes, up or down."""
         ...
 
 
 class CallEndpoint:
-    """The asks at one run of one node; a caller of its engine."""
+    """Passes actor calls to the engine of one node process."""
 
     def __init__(self, node: SimulatedNode, *, scheduler: Scheduler, trace: Trace) -> None:
         self._node = node
@@ -58,7 +58,7 @@ class CallEndpoint:
         self._caller = self._node.engine.open_caller(self)
 
     def submit(self, ask: ActorCall, done: Answered) -> None:
-        """Takes an ask; `done` is called once, whatever becomes of the node."""
+        """Submits a call. `done` is called exactly once, even if the node dies."""
         self._open[ask.number] = (ask, done)
         self._node.when_ready(partial(self._begin, ask))
 
@@ -97,7 +97,7 @@ class CallEndpoint:
             ask.needed = len(self._node.replica.voters(SYSTEM)) // 2 + 1
         ask.outcome, ask.reason, ask.completed_ns = outcome, reason, self._scheduler.now_ns
         self._trace.note("answer", self._node.name, number, outcome, reason)
-        # In the client's own time, not within this node's.
+        # Run the client's callback outside this node's loop.
         self._scheduler.after(0, partial(done, ask))
 
 
@@ -112,11 +112,11 @@ class CallEndpoints:
 
     @property
     def names(self) -> Sequence[str]:
-        """Of all nodes, up or down."""
+        """Names of all nodes, up or down."""
         return self._mesh.names
 
     def submit(self, ask: ActorCall, done: Answered) -> None:
-        """Hands an ask to its node; a node that is down refuses it."""
+        """Passes a call to its node. A node that is down refuses it."""
         self._trace.note("ask", ask.node, ask.number, ask.actor.name, ask.later_ms)
         node = self._mesh.nodes.get(ask.node)
         if node is None:
@@ -165,7 +165,7 @@ class ActorClient(ThinkingClient):
         self._endpoints.submit(ask, self._answered)
 
     def _answered(self, ask: ActorCall) -> None:
-        """Repeats what may have been done under its operation id, wherever it likes, until it knows."""
+        """Retries a call with an unknown outcome under its operation id, at random nodes, until it succeeds."""
         ask.is_unsure = ask.is_unsure or ask.outcome is Outcome.UNKNOWN
         if ask.operation_id and ask.is_unsure and ask.outcome is not Outcome.OK:
             ask.outcome, ask.node = Outcome.OPEN, self._rng.choice(self._endpoints.names)
@@ -179,7 +179,7 @@ class ActorClient(ThinkingClient):
 
 
 def asks_by_actor(book: ActorHistory) -> Mapping[str, list[ActorCall]]:
-    """The asks of each actor, by its name."""
+    """Returns the calls of each actor, by the actor's name."""
     found: dict[str, list[ActorCall]] = {}
     for ask in book.asks:
         found.setdefault(ask.actor.name, []).append(ask)

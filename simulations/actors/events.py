@@ -1,6 +1,6 @@
-"""Events of actors with a history, as the nodes have them: at the end, and now and then on the way.
+"""Reads the history events that nodes hold, periodically and at the end of a run.
 
-Each ledger keeps its calls, and writes their numbers into its state. So the two must say the same at any time.
+Each ledger records its calls in its history and writes their numbers into its state, so the two must always match.
 """
 
 from typing import Final
@@ -21,7 +21,7 @@ _ALL: Final = 1 << 30
 
 
 class EventSampler:
-    """Notes what nodes take for settled: events that no other ones may be in the place of."""
+    """Records the events that nodes consider settled, which no other event may replace."""
 
     def __init__(self, mesh: Nodes, actors: list[ActorAddress], *, scheduler: Scheduler, book: ActorHistory) -> None:
         self._mesh = mesh

@@ -1,7 +1,7 @@
-"""An actor that follows others: it writes down what it is told of each, which must be what they did, each call once.
+"""A projection that records the events of other actors. It must receive each event once, in order.
 
-The carts and one ledger have a history, and their states hold the numbers of their calls. So the reader's list of each
-must become equal to the list in that one's state.
+The carts and one ledger have a history, and their states list their calls' numbers. The projection's list for each
+source must become equal to the list in that source's state.
 """
 
 import random
@@ -28,12 +28,12 @@ from simulations.world.workloads import Workload
 READER: Final = ActorAddress(SYSTEM, "reader")
 LEDGER: Final = "ledger-0"
 
-# An event that was not taken is told again five seconds later, and all of them must be taken after the heal.
+# Low, because a rejected event is redelivered after five seconds and all must be consumed after the heal.
 FAILING: Final = 0.01
 
 
 class FollowerWork(Workload):
-    """What a run has of followers."""
+    """The projection workload of a run."""
 
     def __init__(self, plan: ActorPlan, mesh: Nodes) -> None:
         self._mesh = mesh
@@ -57,17 +57,17 @@ class FollowerWork(Workload):
         system.actor(READER.name, state=dict)(Reader)
 
     def unwell(self) -> list[str]:
-        """What the reader still has to be told."""
+        """Returns the first source whose events the projection has not matched yet."""
         return [text for node in self._mesh.nodes.values() if node.is_ready for text in self._wrong(node)][:1]
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns the violated guarantees."""
         del was_peaceful
         found = [text for node in self._mesh.nodes.values() if node.is_ready for text in self._wrong(node)]
         return [f"each_event_is_told_once: {text}" for text in found[:5]]
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         nodes = [node for node in self._mesh.nodes.values() if node.is_ready]
         return {"actor.told": sum(map(len, _state(nodes[0], READER).values())) if nodes else 0}
 

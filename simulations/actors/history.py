@@ -18,17 +18,17 @@ class ActorCall:
         number: position in the book; what the handler writes into the state.
         node: which node was called.
         actor: as it was named.
-        later_ms: how much later it is to be made; 0 for now.
+        later_ms: the delay; 0 to run now.
         timeout_ms: when the client stops waiting.
         invoked_ns, completed_ns: when it was asked, and when the client knew the outcome.
-        due_ms: wall-clock time of the called node from which on it is to be made; 0 for now.
-        needed: voters that a majority was when the answer left.
+        due_ms: when it is due, by the called node's wall clock; 0 for now.
+        needed: the size of a majority when the reply was sent.
         outcome: what the client knows.
-        reason: the node's words for a failure.
+        reason: the node's error message.
         operation_id: under which it is repeated until its outcome is known; empty when it is not.
-        rings: its turn asks for a call for later, of the gong.
-        rings_ms: when that one is due, by the clock of the host that ran the turn; the latest of several runs.
-        is_unsure: a try of it had an unknown outcome.
+        rings: its turn requests a delayed call to the gong.
+        rings_ms: when that call is due, by the clock of the host that ran the turn; the latest if it ran several times.
+        is_unsure: an attempt had an unknown outcome.
     """
 
     number: int
@@ -104,18 +104,18 @@ class FinalActor:
 
 @dataclass(slots=True)
 class ActorHistory:
-    """Everything recorded of actors in one run.
+    """Everything recorded about actors in one run.
 
     Attributes:
         asks: in order of their start.
         runs: of handlers, in order of their start.
-        beats: of timers.
-        ticks: of schedules that were claimed: when, and the second that each is for.
+        beats: the runs of timers.
+        ticks: the claimed occurrences of schedules, as (claim time, due second).
         activations: when each began, by node and actor.
         overlaps: those that nothing explains.
-        patience_ms: calls for later that were due by this wall-clock time have been waited for.
-        places: by actor, history and place, the call that a node took for settled there.
-        doubled: places that had another one later, in words.
+        patience_ms: delayed calls that are due by this wall-clock time must run.
+        places: for each actor, history and sequence number, the call that a node considered settled there.
+        doubled: messages about sequence numbers that later held another call.
         overlapped_ns: how long some actor was active at several nodes, as looked at now and then.
     """
 
@@ -143,9 +143,9 @@ class ActorHistory:
         return found
 
     def unmade(self, history: History, *, wall_ms: int) -> Iterable[ActorCall]:
-        """Calls for later that were promised, whose time by true wall clock has come, and that have not run.
+        """Yields the acknowledged delayed calls that were due by `wall_ms` and have not run.
 
-        A clock that was ahead when it took a call puts it off by as much.
+        A clock that was ahead when it accepted a call postpones the call by its error.
         """
         made = {run.ask for run in self.runs}
         return (

@@ -7,7 +7,7 @@ from typing import Final
 from simulations.runs.plan import ActorPlan, HostilePlan, RunPlan, TaskPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
-# The other clients go on beside, to keep the mesh busy; most of the time is for actors here.
+# A few state clients keep the mesh busy; most of the run's cost should go to actors.
 STATE_CLIENTS_MAX: Final = 2
 
 # The part of the runs with exactly two voters, which fail over without a majority.
@@ -48,14 +48,14 @@ def with_tasks(plan: RunPlan, rng: random.Random, *, may_shrink: bool) -> RunPla
 
 
 def with_actors(plan: RunPlan, actors: ActorPlan) -> RunPlan:
-    """The run with these actors in it. Forged messages are left out: peers are trusted to say what they did."""
+    """Returns the plan with these actors. Forged messages are left out, because peers are trusted."""
     workload = replace(plan.workload, clients=min(plan.workload.clients, STATE_CLIENTS_MAX), overload_clients=0)
     hostile = plan.hostile
     if hostile is not None and hostile.mutate:
         hostile = HostilePlan(replay=hostile.replay, garbage=hostile.garbage)
-    # Without it, nodes that have not found each other yet are each a majority of one, which promises nothing.
+    # Otherwise each node is a majority of one until it finds its peers, and nothing is guaranteed.
     replication = replace(plan.replication, expected_nodes=plan.nodes)
-    # As many as half of the crashes, which hit other moments.
+    # Half as many kills between commits as crashes, which hit other moments.
     faults = replace(plan.faults, kills=plan.faults.kills or (plan.faults.crashes // 2 if actors.asking else 0))
     actors = replace(actors, ticking_ns=plan.faulty_ns + HEALED_NS if actors.asking else 0)
     return replace(plan, actors=actors, workload=workload, hostile=hostile, replication=replication, faults=faults)

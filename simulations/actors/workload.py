@@ -31,12 +31,12 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, Se
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 
-# A timer is late by a period, a takeover, and a call that waits for its owner.
+# A timer may be late by its period, a takeover, and the time that a call waits for its owner.
 BEAT_LATE_NS: Final = 10 * SECOND_NS
 
 
 class ActorWork(Workload):
-    """What a run has of actors.
+    """The actor workload of a run.
 
     Attributes:
         book: gets all that happens.
@@ -100,9 +100,9 @@ class ActorWork(Workload):
 
             write(key, before, after, outbox_calls, done=told)
 
-        with suppress(AttributeError):  # compiled cores have no room for it; runs of plain ones check this
+        with suppress(AttributeError):  # compiled cores can't be patched; only plain runs check this
             crons.write = writing  # type: ignore[method-assign]
-        takers = node.engine.runtime._kernel.takers  # private, as in `watcher`
+        takers = node.engine.runtime._kernel.takers  # private, as in `activations`
         takers[Need.ACTIVATED] = (*takers[Need.ACTIVATED], activated)
 
     def lost(self, node: SimulatedNode) -> None:
@@ -110,13 +110,13 @@ class ActorWork(Workload):
         self.endpoints.lost(node)
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
         for client in self._clients:
             client.start()
 
     def stop(self) -> None:
-        """They begin no new call."""
-        # What a clock that was ahead has put off for longer is not waited for.
+        """Stops the clients."""
+        # Do not wait for calls that a fast clock has postponed beyond this time.
         self.book.patience_ms = WALL_BASE_MS + self._scheduler.now_ns // MILLISECOND_NS + self._plan.later_ms_max
         for client in self._clients:
             client.stop()
@@ -139,18 +139,18 @@ class ActorWork(Workload):
         return unmade or self._silent()
 
     def _silent(self) -> list[str]:
-        """Timers that do not beat although they once began to, their last beat in some way known."""
+        """Returns the timers that have fired before but are now overdue."""
         since_ns = self._scheduler.now_ns - self._plan.timer_ms * MILLISECOND_NS - BEAT_LATE_NS
         last: dict[str, int] = {beat.name: beat.at_ns for beat in self.book.beats}
         return [f"the timer of {name} has stopped" for name, at_ns in sorted(last.items()) if at_ns < since_ns]
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns the violated guarantees."""
         failures = check_actors(self.book, self._history, self._finals())
         return failures + ([f"peace: {text}" for text in check_in_peace(self.book)] if was_peaceful else [])
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         twice = sum(len(runs) > 1 for runs in self.book.runs_of().values())
         seconds = self.book.overlapped_ns // SECOND_NS
         counts = {"actor.overlapped_s": seconds, "actor.made_twice": twice, "actor.beats": len(self.book.beats)}

@@ -1,4 +1,5 @@
-"""Black-box workload: clients that know the mesh by its answers alone, and checkers of what these answers promise.
+"""Black-box workload: clients that observe only the mesh's replies, and checkers of those replies.
 
-The same clients and checkers work on a simulated mesh (`simulated`) and on real nodes (`tests/hosts`).
+As in Jepsen, clients record a history of concurrent calls, which is checked afterwards. The same clients and checkers
+run against a simulated mesh (`simulated`) and real nodes (`tests/hosts`). Read `promises` first.
 """

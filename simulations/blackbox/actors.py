@@ -19,11 +19,11 @@ ELEMENTS: Final = "elements"
 
 
 class Tally:
-    """Its answers tell the order in which it was called."""
+    """An append-only list whose results reveal the order of its calls."""
 
     @action
     def add(self, ctx: Context[Any], element: str) -> int:
-        """Adds an element, and tells its place."""
+        """Appends an element and returns its position."""
         elements = [*ctx.state.get(ELEMENTS, []), element]
         ctx.state[ELEMENTS] = elements
         return len(elements)
@@ -35,7 +35,7 @@ class Tally:
 
 
 class Bell:
-    """Rung by calls for later; its state merges, so none of them can be lost against another."""
+    """The target of delayed calls. Its state is a CRDT, so concurrent calls cannot overwrite each other."""
 
     @action
     def add(self, ctx: Context[Any], element: str) -> None:

@@ -1,4 +1,4 @@
-"""Checkers of values that all voters agree on. They know only what clients asked and were told."""
+"""Checkers of linearizable registers and locks. They use only the clients' requests and replies."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,11 +9,10 @@ from simulations.clients.history import Outcome
 
 
 def seats_in_order(record: Record) -> list[str]:
-    """The writes of a value form one chain: each has followed the value that it expected, as real time has it.
+    """The writes of a register form one chain in real-time order, and each write follows the value that it expected.
 
-    Each write has a value of its own and names the one before it, so the last value leads back through all of them.
-
-    Example: on both sides of a cut somebody takes the seat from the same person, and both hear that it is theirs.
+    Each write has a unique value and names its predecessor, so the final value leads back through all of them. Example
+    of a violation: clients on both sides of a partition take the seat from the same holder, and both succeed.
     """
     failures = []
     for target, requests in _by_target(record, Kind.SWAP, Kind.LOOK):
@@ -28,7 +27,7 @@ def seats_in_order(record: Record) -> list[str]:
 
 
 def tokens_rise(record: Record) -> list[str]:
-    """No two holders of a lock have the same token, and who gets it later has a higher one."""
+    """No two holders of a lock have the same fencing token, and a later holder has a higher token."""
     failures = []
     for _, requests in _by_target(record, Kind.HOLD):
         holders = sorted((each for each in requests if each.answer), key=lambda each: (each.answer, each.number))
@@ -45,7 +44,7 @@ def tokens_rise(record: Record) -> list[str]:
 
 
 def _by_target(record: Record, *kinds: Kind) -> Iterator[tuple[str, list[Request]]]:
-    """The requests of each target of which enough disks are left."""
+    """Yields the requests of each target for which enough disks survived."""
     by_target: dict[str, list[Request]] = defaultdict(list)
     for request in record.of(*kinds):
         by_target[request.target].append(request)
@@ -53,7 +52,7 @@ def _by_target(record: Record, *kinds: Kind) -> Iterator[tuple[str, list[Request
 
 
 def _chain(last: str, requests: Sequence[Request]) -> Mapping[str, int]:
-    """The values that stood there, each with its place, from the last one back to nothing."""
+    """Returns the position of each value in the chain of writes that ends in `last`."""
     writes = {request.element: request for request in requests if request.kind is Kind.SWAP}
     found: list[str] = []
     while last in writes and last not in found:
@@ -63,10 +62,9 @@ def _chain(last: str, requests: Sequence[Request]) -> Mapping[str, int]:
 
 
 def _told_wrong(request: Request, places: Mapping[str, int], record: Record) -> str | None:
-    """What is wrong with an answer, whenever it was given.
+    """Returns what is wrong with a reply regardless of its timing, or None.
 
-    Where a wall clock jumps, the time of an operation id may be over, and a repeat finds its own value there, or a
-    later one.
+    After a clock jump an operation id may have expired, so a retry may find its own value or a later value.
     """
     if request.outcome is Outcome.OK:
         applied, value = request.answer if request.kind is Kind.SWAP else (False, request.answer)
@@ -81,7 +79,7 @@ def _told_wrong(request: Request, places: Mapping[str, int], record: Record) -> 
 
 
 def _against_time(requests: Sequence[Request], places: Mapping[str, int]) -> list[str]:
-    """Answers that show less than what had been answered before they were asked for."""
+    """Returns the replies that show an older value than a reply that completed before they were requested."""
     failures = []
     told = [
         (request, places.get(request.answer[1] if request.kind is Kind.SWAP else request.answer, 0))

@@ -1,4 +1,4 @@
-"""Black-box clients of values that all voters agree on: seats that change hands, and locks."""
+"""Black-box clients of linearizable registers (seats that change holder) and of locks."""
 
 import asyncio
 import itertools
@@ -18,11 +18,11 @@ LOCK_TTL_S_MAX: Final = 5.0
 
 
 class SeatClient(Client):
-    """Takes a seat from whoever had it when the client last looked, at any node."""
+    """Takes a seat by compare-and-set from the holder that this client last saw, at any node."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        # By seat: who had it at last, as far as this client was told.
+        # The last known holder of each seat.
         self._seen: dict[str, str] = {}
 
     async def _once(self) -> None:
@@ -44,7 +44,7 @@ class SeatClient(Client):
         return found
 
     async def _take(self, request: Request) -> tuple[bool, str]:
-        """Whether the seat was taken, and whose it is; asks again under the operation id, at any node."""
+        """Returns whether the seat was taken, and its holder. Retries with the same operation id at any node."""
         was_unsure = False
         for attempt in range(ATTEMPTS_MAX):
             state = self._mesh.state(request.node if attempt == 0 else self._rng.choice(self._mesh.names))
@@ -68,7 +68,7 @@ class SeatClient(Client):
 
 
 class LockClient(Client):
-    """Takes locks for a while, renews them elsewhere when its node fails, and loses some of them behind cuts."""
+    """Holds locks for a while, renews them elsewhere if its node fails, and loses some in partitions."""
 
     in_flight_max = 2
 

@@ -1,10 +1,10 @@
-"""Three voters of bare cores, without engines, links and gossip: short histories of one agreed value, and many of them.
+"""Many short histories of one linearizable register, on three voters without engines, links or gossip.
 
-Each step is drawn: a call, a message that arrives, a sync, a cut, a crash, some time. Messages of one link keep their
-order. In the end all is mended, and `wrong` judges the history by what callers were told. Runs of whole nodes
-(`simulated`) meet more faults, and take far longer for each.
+Each step is random: a call, a message delivery, a sync, a partition, a crash or the passing of time. Messages on one
+link keep their order. At the end all faults are healed, and `wrong` checks the replies. Runs of whole nodes
+(`simulated`) cover more faults but are much slower.
 
-Scenarios draw nothing: they say who writes, who is cut off and who joins, and time stands still meanwhile.
+Scenarios use no random steps: they specify the writes, partitions and joins, and time does not advance meanwhile.
 """
 
 import json
@@ -42,22 +42,22 @@ SEAT: Final = EntryKey("shop", "seat", "LWWRegister")
 
 STEPS: Final = 120
 TIMEOUT_MS: Final = 3_000
-AHEAD_MS: Final = (0, 0, 10_000, 3_600_000)  # of a node's clock in one run
-REMOVALS: Final = 0.25  # of the histories
+AHEAD_MS: Final = (0, 0, 10_000, 3_600_000)  # possible leads of a node's clock
+REMOVALS: Final = 0.25  # share of the histories that include removals
 _CALLER: Final = CallerId(1)
 
 
 @dataclass
 class Call:
-    """A call, and what its caller was told.
+    """A call and its reply.
 
     Attributes:
-        value: that was to be written; None for a removal, "" for a look.
-        expected: what is to stand there before.
+        value: the value to write; None for a removal, "" for a read.
+        expected: the value that the register must hold.
         began, ended: steps.
-        outcome: None while nothing was told; an `Outcome` for a call that failed.
-        found: what stood there.
-        is_plain: written by a node that has not heard that the value is agreed.
+        outcome: None until there is a reply; an `Outcome` if the call failed.
+        found: the value in the reply.
+        is_plain: an ordinary write by a node that does not know yet that the register is linearizable.
     """
 
     value: str | None
@@ -114,7 +114,7 @@ class BareNode:
         self.runtime.at(self._mesh.now_ns, self.wall_ms).update(_CALLER, number, update)
 
     def sync(self) -> None:
-        """The disk finishes what it was given."""
+        """Completes all pending disk writes."""
         while self.unsynced:
             groups, self.unsynced = self.unsynced, []
             for group in groups:
@@ -123,7 +123,7 @@ class BareNode:
             self.flush()
 
     def flush(self) -> None:
-        """Does what an engine does in a turn, until nothing moves."""
+        """Processes the cores' outputs as an engine does, until there are none."""
         is_moving = True
         while is_moving:
             self.runtime.seal()
@@ -149,10 +149,10 @@ class BareNode:
             is_moving = bool(outgoing or events or told)
 
     def work(self, taken: Outgoing) -> None:
-        """Does what the runtime asks of others: nothing here."""
+        """Handles the runtime's outputs for hosts. The base class has no host."""
 
     def shown(self) -> list[Any]:
-        """What the seat is shown as by a watch that begins now, and by an explanation."""
+        """Returns the seat's value as a new watch and `explain` show it."""
         watches = Watches(self.replica, WatchOptions(), run=self.name)
         watch = watches.open(Selection(system=SEAT.system, key=SEAT.key), interval_ns=0, now_ns=self._mesh.now_ns)
         for ticket in watches.tick(now_ns=self._mesh.now_ns):
@@ -201,22 +201,22 @@ class BareMesh:
         """A node that begins with this disk."""
         return BareNode(name, self, disk)
 
-    # --- what a scenario says
+    # --- steps for scenarios
 
     def write(self, name: str, value: str | None, *, expected: str | None, is_plain: bool = False) -> None:
-        """A call at one node, None for a removal; all that it brings about arrives, but no time passes."""
+        """Writes at one node, or removes if `value` is None. Delivers all messages without advancing time."""
         self.step += 1
         self._ask(name, Call(value, expected, "", self.step, is_plain=is_plain))
         self.arrive()
 
     def part(self, some: str, others: str) -> None:
-        """Cuts these nodes off from the others."""
+        """Partitions these nodes from the others."""
         for one in some:
             for other in others:
                 self._part(one, other)
 
     def add(self, name: str, *, peers: str) -> None:
-        """A new node gets links to some peers, and takes its seat on the voter list."""
+        """Starts a new node, links it to some peers and registers it as a voter."""
         self._cut |= {frozenset((name, other)) for other in self.nodes}
         self.nodes[name] = node = self._start(name, StoreImage())
         for peer in peers:
@@ -252,21 +252,21 @@ class BareMesh:
             self.nodes[name].replica.peer_down(peer, now_ns=self.now_ns)
             self.nodes[name].flush()
 
-    # --- what may happen
+    # --- random steps
 
     def run(self) -> list[str]:
-        """One history; what is wrong with it."""
+        """Runs one random history and returns its violations."""
         steps = self._steps()
         for self.step in range(1, STEPS):
             self.rng.choices(list(steps), list(steps.values()))[0]()
         return self.end()
 
     def _steps(self) -> dict[Callable[[], None], int]:
-        """What is drawn, and how often."""
+        """Returns the random steps with their weights."""
         return {self._call: 12, self._message: 60, self._sync: 25, self._link: 4, self._crash: 2, self._wait: 3}
 
     def end(self) -> list[str]:
-        """Mends all, and lets everything be answered; what is wrong with the history."""
+        """Heals all partitions, lets all calls finish and returns the violations."""
         self.step += 1
         for pair in [tuple(sorted(pair)) for pair in sorted(self._cut, key=sorted)]:
             self._join(*pair)
@@ -327,7 +327,7 @@ class BareMesh:
         (self._join if frozenset((one, other)) in self._cut else self._part)(one, other)
 
     def _crash(self) -> None:
-        """A node ends without a word, and is back at once with what its disk has."""
+        """Crashes a node and restarts it from its disk at once."""
         name = self.rng.choice(list(self.nodes))
         self._restart(name, self.nodes[name].disk)
 
@@ -355,14 +355,14 @@ class BareMesh:
 
 
 def history(seed: int) -> list[str]:
-    """Runs one; what is wrong with it."""
+    """Runs the history of a seed and returns its violations."""
     return BareMesh(seed).run()
 
 
 def wrong(history: Sequence[Call], last: Sequence[Any]) -> list[str]:
-    """What callers were told that does not fit one order of writes, each of which names the one before it.
+    """Returns the replies that do not fit a single chain of writes in which each write names its predecessor.
 
-    A removal cuts the chain of names. Where there was one, no two writes may have followed the same one all the same.
+    A removal breaks the chain. Even then, no two writes may have the same predecessor.
     """
     if len(set(last)) != 1:
         return [f"the nodes show {last} in the end"]

@@ -1,8 +1,8 @@
-"""Three voters of bare cores again (`bare`), and on each a host of one actor with a history.
+"""Three bare voters (see `bare`), each with a host of the same actor, which has a history.
 
-No node knows of the others' hosts, so each runs the actor when it is called there, and its activations overtake each
-other all the time. Each call leaves some events, which the state holds, too: at the end both must say the same. Now and
-then a node dies for good, with all that it alone had.
+No node knows the other nodes' hosts, so each activates the actor when called, and the activations keep preempting each
+other. Each call emits events and also stores them in the state; at the end the history and the state must match.
+Sometimes a node dies permanently, and data that only it held is lost.
 """
 
 import json
@@ -26,7 +26,7 @@ LEDGER: Final = ActorAddress("shop", "ledger")
 KEY: Final = EntryKey("shop", "ledger", "LWWRegister")
 WRITE: Final = "write"
 
-# Of one call: enough of them to fill some parts, and a block, in one history.
+# The most events of one call. Enough to fill several parts and a block within one history.
 EVENTS_MAX: Final = 24
 
 _CALLER: Final = CallerId(1)
@@ -53,7 +53,7 @@ class LedgerNode(BareNode):
         self.runtime.at(self._mesh.now_ns, self.wall_ms).invoke(_CALLER, [asked])
 
     def work(self, taken: Outgoing) -> None:
-        """Runs turns: each writes its events behind those that the state has."""
+        """Runs turns, each of which appends its events to the state."""
         for _, columns in taken.hosts:
             states = {update.actor: update.opaque for update in columns.states}
             for turn, actor, payload in zip(columns.turns, columns.actors, columns.payloads, strict=True):
@@ -65,7 +65,7 @@ class LedgerNode(BareNode):
                 self.runtime.host_answered(_HOST, [(turn, "", b"1", did)])
 
     def be_ahead(self, ahead_ns: int) -> None:
-        """Its wall clock is so far ahead from now on."""
+        """Sets how far the node's wall clock is ahead."""
         self._ahead_ms = ahead_ns // MILLISECOND_NS
 
     def held(self) -> list[str]:
@@ -80,7 +80,7 @@ class LedgerNode(BareNode):
 
 
 class LedgerMesh(BareMesh):
-    """The three, of which one may die."""
+    """Three voters, one of which may die."""
 
     nodes: dict[str, LedgerNode]  # type: ignore[assignment]
 
@@ -98,17 +98,17 @@ class LedgerMesh(BareMesh):
         if len(self.nodes) == 3:
             self.die(self.rng.choice(list(self.nodes)))
 
-    # --- what a scenario says
+    # --- steps for scenarios
 
     def emit(self, name: str, count: int) -> None:
-        """A call at one node that leaves so many events; all that it brings about arrives, but no time passes."""
+        """Makes a call that emits `count` events, and delivers all messages without advancing time."""
         self.step += 1
         events = [f"{self.step}.{number}" for number in range(count)]
         self._ask(name, Call(json.dumps(events), None, "", self.step))
         self.arrive()
 
     def die(self, name: str) -> None:
-        """A node is gone for good; the others are a majority."""
+        """Kills a node permanently. The other nodes are still a majority."""
         for peer in [peer for peer in self.nodes if peer != name]:
             self._part(name, peer)
         for call in self.nodes.pop(name).calls.values():
@@ -116,7 +116,7 @@ class LedgerMesh(BareMesh):
         self._cut = {pair for pair in self._cut if name not in pair}
 
     def end(self) -> list[str]:
-        """Mends all, and lets everything be answered; what is wrong with the history."""
+        """Heals all partitions, lets all calls finish and returns the violations."""
         for pair in [tuple(sorted(pair)) for pair in sorted(self._cut, key=sorted)]:
             self._join(*pair)
         self.settle()
@@ -142,5 +142,5 @@ def _difference(node: LedgerNode) -> str:
 
 
 def ledger_history(seed: int) -> list[str]:
-    """Runs one; what is wrong with it."""
+    """Runs the history of a seed and returns its violations."""
     return LedgerMesh(seed).run()

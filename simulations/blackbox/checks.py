@@ -1,6 +1,6 @@
-"""Checkers of black-box records. They know nothing of the implementation: only calls, answers, times and final reads.
+"""Checkers of black-box records. They use only calls, replies, times and final reads.
 
-Each returns sentences about broken promises, none when the promise was kept.
+Each returns one message for each violation.
 """
 
 from collections import defaultdict
@@ -13,17 +13,17 @@ from simulations.clients.history import Outcome
 ANY_NUMBER: Final = 1_000_000
 
 READS_MISS_NS: Final = 2_000_000_000
-"""An actor's answer that changes nothing may miss what was changed elsewhere in this time; the manual says so."""
+"""A read-only actor call may miss changes that were made elsewhere within this time, as the manual states."""
 
 
 def acknowledged_once(record: Record) -> list[str]:
-    """An acknowledged call is in the final state exactly once, a refused one never, an unknown one at most once.
+    """An acknowledged call is in the final state exactly once, a refused call never, an unknown call at most once.
 
-    A call for later may be there more often, once it was kept; so may one that was sent again under its operation id
-    when a wall clock jumped, since ids are kept for ten minutes only.
+    An accepted delayed call may appear more than once. So may a call that was retried with its operation id after a
+    clock jump, because ids are kept for only ten minutes.
 
-    Example: a node is cut off with a call under way, the actor goes on elsewhere, and the cut heals. `ok` to that call
-    is a lie if the state of the other side wins.
+    Example: a node is partitioned with a call in flight, the actor continues elsewhere, and the partition heals.
+    Acknowledging that call is wrong if the other side's state wins.
     """
     failures = []
     for request in record.of(Kind.ADD, Kind.LATER):
@@ -39,9 +39,9 @@ def acknowledged_once(record: Record) -> list[str]:
 
 
 def one_order(record: Record) -> list[str]:
-    """The answers of one actor form one order, which real time respects: it answers as if one process had it.
+    """An actor's results form one order that respects real time, as if a single process ran the actor.
 
-    Example: two nodes both take the actor for theirs, and both answer "you are number 3".
+    Example of a violation: two nodes both activate the actor, and both return position 3.
     """
     failures = []
     by_target: dict[str, list[Request]] = defaultdict(list)
@@ -57,10 +57,10 @@ def one_order(record: Record) -> list[str]:
 
 
 def session_sees_itself(record: Record) -> list[str]:
-    """A read in a session shows what the session has written and read before, at whichever nodes that was.
+    """A read in a session shows everything that the session wrote or read before, on any node.
 
-    Example: milk is added at one node, eggs at another; a read there shows both, or fails. That holds too when the node
-    has told that nobody knows what became of the milk.
+    Example: milk is added at one node and eggs at another. A read there shows both or fails, even if the outcome of
+    adding the milk was reported as unknown.
     """
     failures = []
     seen: dict[tuple[int, str], list[Request]] = defaultdict(list)
@@ -78,11 +78,11 @@ def session_sees_itself(record: Record) -> list[str]:
 
 
 def touched_lives(record: Record) -> list[str]:
-    """What the answer to a touch shows lives for as long as the touch says, on every node.
+    """The elements that a touch returns survive on every node for the TTL that the touch set.
 
-    Example: a basket has seven seconds left when its owner is cut off and prolongs it by an hour. It outlives the cut.
-    A wall clock that was wrong excuses all: it may have ended the old life long before. Nobody asks a node that is on
-    no voter list before the old life ends, if it was cut off in its first seconds.
+    Example: a basket has seven seconds left when its owner is partitioned and extends it by an hour. It survives the
+    partition. Runs with a wrong clock are not checked, because that clock may have expired the entry much earlier. Nor
+    are touches at a node that is on no voter list yet, because no peer polls that node before expiring the entry.
     """
     if record.clocks_erred:
         return []
@@ -97,9 +97,9 @@ def touched_lives(record: Record) -> list[str]:
 
 
 def later_is_made(record: Record) -> list[str]:
-    """A call for later that was acknowledged is made, once or more often.
+    """An acknowledged delayed call runs at least once.
 
-    A wall clock that was ahead when it took the call puts it off by as much, and excuses all.
+    Runs with a wrong clock are not checked, because a clock that is ahead postpones the call by its error.
     """
     if record.clocks_erred:
         return []
@@ -116,7 +116,7 @@ def later_is_made(record: Record) -> list[str]:
 
 
 def _places(adds: Sequence[Request]) -> list[str]:
-    """What is wrong among the places that additions were told; these come in order of their places."""
+    """Checks the positions that additions returned. `adds` is sorted by position."""
     failures = []
     latest: Request | None = None
     for before, add in zip([None, *adds], adds, strict=False):
@@ -132,7 +132,7 @@ def _places(adds: Sequence[Request]) -> list[str]:
 
 
 def _shown(show: Request, adds: Sequence[Request]) -> list[str]:
-    """What is wrong with a read, given the places that additions were told."""
+    """Checks a read against the positions that additions returned."""
     failures = []
     for add in adds:
         found = show.answer[add.answer - 1] if add.answer <= len(show.answer) else None

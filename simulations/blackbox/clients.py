@@ -1,6 +1,6 @@
-"""Black-box clients: what they ask of a mesh, simulated or real, through the SDK's own state client and sessions.
+"""Black-box clients, which call a simulated or real mesh through the SDK's state client and sessions.
 
-They do not wait for one answer before the next call. So calls are under way whenever a cut begins or heals.
+They do not wait for a reply before the next call, so calls are in flight whenever a partition begins or heals.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ SET: Final = "ORSet"
 CALL_TIMEOUT_S_MIN: Final = 2.0
 STATE_TIMEOUT_S: Final = 3.0
 
-# New actors now and then: the first calls of an actor come at several nodes at once.
+# Clients switch to new actors this often, so that an actor's first calls arrive at several nodes at once.
 EPOCH_S: Final = 25
 WITH_ID: Final = 0.3
 ATTEMPTS_MAX: Final = 5
@@ -31,7 +31,7 @@ GREETED: Final = 0.5
 
 SESSION_CALLS: Final = 12
 TOGETHER: Final = 0.2
-AT_A_MAJORITY: Final = 0.3  # of a session's updates: behind a cut nobody knows whether they count
+AT_A_MAJORITY: Final = 0.3  # share of a session's updates; in a partition their outcome is unknown
 
 LIFE_S_MIN: Final = 4.0
 LIFE_S_MAX: Final = 10.0
@@ -39,14 +39,14 @@ HOUR_S: Final = 3600.0
 
 
 class Invocation(NamedTuple):
-    """What an actor is asked.
+    """A call to an actor.
 
     Attributes:
         action: of the actor.
         argument: of the action.
         timeout_s: when its caller stops waiting.
-        operation_id: under which it is not done again; empty for none.
-        delay_s: how much later it is to be made; 0 for now.
+        operation_id: the id that deduplicates retries; empty for none.
+        delay_s: the delay; 0 to run now.
     """
 
     action: str
@@ -61,7 +61,7 @@ class Mesh(Protocol):
 
     Attributes:
         system: that the actors and sets belong to.
-        prefix: how the names of actors and the keys of sets begin that no other clients use.
+        prefix: a prefix for actor names and set keys that no other clients use.
         names: of the nodes, up or down.
     """
 
@@ -78,11 +78,11 @@ class Mesh(Protocol):
         ...
 
     async def invoke(self, node: str, actor: ActorRef, call: Invocation) -> Any:
-        """Calls an actor at a node; the answer of a call with a delay says that it is kept."""
+        """Calls an actor at a node. For a delayed call, the reply means that the call is stored."""
         ...
 
     def told(self, request: Request) -> None:
-        """A client knows an outcome."""
+        """Called when a client learns a request's outcome."""
         ...
 
 
@@ -107,7 +107,7 @@ class Client:
         self._rng = rng
         self._node = rng.choice(mesh.names)
         self._is_stopped = False
-        # Nodes that have just come, which are called next.
+        # Nodes that have just started, which are called next.
         self._new: list[str] = []
         self._open: list[asyncio.Task[None]] = []
 
@@ -116,7 +116,7 @@ class Client:
         self._is_stopped = True
 
     def opened(self, node: str) -> None:
-        """This client has waited for a node, and calls it in its first moment."""
+        """Sometimes calls a node as soon as it starts, like a client that was waiting for it."""
         if not self._is_stopped and self._rng.random() < GREETED:
             self._new.append(node)
             self._open.append(asyncio.create_task(self._once()))
@@ -160,7 +160,7 @@ class Client:
         return request
 
     async def _answered(self, request: Request, ask: Callable[[], Awaitable[Any]]) -> None:
-        """Asks, and notes the outcome."""
+        """Makes a request and records its outcome."""
         try:
             request.answer = await ask()
         except CallError as error:
@@ -175,7 +175,7 @@ class Client:
 
 
 class ActorClient(Client):
-    """Calls opaque actors: now, for later, and again under an operation id while it does not know the outcome."""
+    """Makes immediate and delayed calls to opaque actors, and retries some while their outcome is unknown."""
 
     async def _once(self) -> None:
         rng, mesh = self._rng, self._mesh
@@ -215,7 +215,7 @@ class ActorClient(Client):
             try:
                 return await self._mesh.invoke(request.node, actor, call)
             except CallError as error:
-                # An attempt that certainly did nothing says nothing of those before it.
+                # A definite failure of this attempt says nothing about earlier attempts.
                 was_unsure = was_unsure or error.outcome == "unknown"
                 if not was_unsure:
                     raise
@@ -226,7 +226,7 @@ class ActorClient(Client):
 
 
 class LaterClient(Client):
-    """Has actors called later, at any node."""
+    """Makes delayed calls at random nodes."""
 
     async def _once(self) -> None:
         mesh, rng = self._mesh, self._rng
@@ -280,7 +280,7 @@ class SessionClient(Client):
 
 
 class TouchClient(Client):
-    """Fills baskets that live for seconds, and prolongs each by an hour before its end, at any node."""
+    """Fills baskets with a TTL of seconds, and extends each by an hour before it expires, at any node."""
 
     in_flight_max = 4
 

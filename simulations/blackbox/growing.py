@@ -1,7 +1,7 @@
-"""Bare cores whose voter list grows: histories as in `bare`, in which nodes join and a disk is lost during cuts.
+"""Histories as in `bare`, in which nodes also join and a disk is lost during partitions.
 
-The new nodes are called from their first moment on, before they know who votes. They may take nothing away that all
-voters have confirmed, and each history has to end, though nodes outbid each other.
+New nodes are called as soon as they start, before they know the voter list. They must not undo a confirmed write, and
+every history must finish despite ballot contention.
 """
 
 from typing import Any, Final
@@ -57,7 +57,7 @@ class GrowingMesh(BareMesh):
             self._join(peer, name)
 
     def _lose(self) -> None:
-        """A node ends, and is back with an empty disk."""
+        """Restarts a node with an empty disk."""
         if not self._has_lost:
             self._has_lost = True
             self._restart(self.rng.choice(list(self.nodes)), StoreImage())

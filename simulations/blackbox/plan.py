@@ -1,4 +1,4 @@
-"""Draws the parameters of black-box clients, and turns a run towards the faults that try their promises."""
+"""Draws the parameters of black-box clients, and biases a run towards the faults that test their guarantees."""
 
 import random
 from dataclasses import replace
@@ -7,12 +7,12 @@ from typing import Final
 from simulations.runs.plan import BlackBoxPlan, FaultPlan, HostilePlan, RunPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
-# By how many nodes the voter list changes during each long cut.
+# Possible numbers of voter list changes during each long partition.
 LIST_CHANGES: Final = (0, 1, 3)
 
 TAKEOVER_EVERY_NS: Final = 20 * SECOND_NS
 ADDED_EVERY_NS: Final = 15 * SECOND_NS
-# In most runs nothing but cuts goes wrong: calls get through, so that there is more to lose.
+# Share of the runs whose only faults are partitions. More calls succeed in them, so more could be lost.
 ONLY_CUTS: Final = 0.7
 
 
@@ -30,9 +30,9 @@ def draw_blackbox(rng: random.Random, promises: tuple[str, ...]) -> BlackBoxPlan
 
 
 def with_blackbox(plan: RunPlan, blackbox: BlackBoxPlan, rng: random.Random) -> RunPlan:
-    """The run with these clients, cuts that heal under their calls, and little beside them.
+    """Returns the plan with these clients, partitions that heal during their calls, and few other clients.
 
-    Forged messages are left out: peers are trusted to say what they did.
+    Forged messages are left out, because peers are trusted.
     """
     if rng.random() < ONLY_CUTS:
         plan = RunPlan(seed=plan.seed, nodes=plan.nodes, faulty_ns=plan.faulty_ns, workload=plan.workload)
@@ -47,7 +47,7 @@ def with_blackbox(plan: RunPlan, blackbox: BlackBoxPlan, rng: random.Random) -> 
         hostile=hostile,
         mailbox_max=1024,
         workload=replace(plan.workload, clients=1, overload_clients=0),
-        # Without it, nodes that have not found each other yet are each a majority of one, which promises nothing.
+        # Otherwise each node is a majority of one until it finds its peers, and nothing is guaranteed.
         replication=replace(plan.replication, expected_nodes=plan.nodes),
         state=None,
         flows=None,
@@ -55,10 +55,10 @@ def with_blackbox(plan: RunPlan, blackbox: BlackBoxPlan, rng: random.Random) -> 
 
 
 def with_additions(plan: RunPlan) -> RunPlan:
-    """The run with nothing but nodes that come with an empty disk, on a mesh that does not know its size.
+    """Returns the plan with only one kind of fault: nodes start with an empty disk in a mesh of unknown size.
 
-    A node that is cut off, too, may take itself for the first one of a mesh. It gives way later, with all that its
-    callers were told.
+    Partitions are left out, because a new node that is also partitioned may bootstrap its own mesh. It yields later,
+    and what it acknowledged is discarded.
     """
     faults = FaultPlan(additions=max(1, plan.faulty_ns // ADDED_EVERY_NS))
     plan = RunPlan(
@@ -68,9 +68,10 @@ def with_additions(plan: RunPlan) -> RunPlan:
 
 
 def with_list_changes(plan: RunPlan, rng: random.Random) -> RunPlan:
-    """The run with a voter list that gets longer and shorter while cuts last.
+    """Returns the plan with a voter list that grows and shrinks during partitions.
 
-    No other nodes join: they would come before the mesh has found itself. If some are gone for good then, these could
-    have been a majority, and it takes an operator to go on; the one of these runs acts only where some node counts.
+    Other joins are disabled, because they could happen before the mesh has formed. If those nodes then left
+    permanently, they could have been a majority, and recovery would need an operator. The simulated operator acts only
+    if some node counts toward quorum.
     """
     return replace(plan, faults=replace(plan.faults, list_changes=rng.choice(LIST_CHANGES), joins=0))

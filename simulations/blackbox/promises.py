@@ -1,4 +1,4 @@
-"""The one list of promises that black-box clients check, and which of them a run checks when it is not told.
+"""The guarantees that black-box clients check, and which of them are checked by default.
 
 A promise that the product does not keep yet names a seed that shows it:
 
@@ -17,7 +17,7 @@ from simulations.blackbox.record import Record
 
 
 class Clients(enum.StrEnum):
-    """Who tries a promise."""
+    """The kinds of client that exercise a guarantee."""
 
     ACTORS = "actors"
     CALLS_FOR_LATER = "later"
@@ -29,14 +29,14 @@ class Clients(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """One promise.
+    """One guarantee.
 
     Attributes:
-        check: finds where it was broken.
-        clients: who tries it.
+        check: returns its violations.
+        clients: the clients that exercise it.
         broken_by: a seed that shows that the product does not keep it; None once it does.
-        is_common: whether runs check it that are not told to. Opaque actors need a mesh that knows its size from the
-            start and keeps most of its disks; the plan of a run that names their promises sees to it.
+        is_common: whether runs check it by default. Opaque actors need a mesh that knows its size from the start and
+            keeps most of its disks, which only runs with `--promises` ensure.
     """
 
     check: Callable[[Record], list[str]]
@@ -46,12 +46,12 @@ class Promise:
 
     @property
     def is_checked(self) -> bool:
-        """Whether runs check it that are not told to."""
+        """Whether runs check this guarantee by default."""
         return self.broken_by is None and self.is_common
 
     @property
     def name(self) -> str:
-        """By which it is asked for."""
+        """The name to use with `--promises`."""
         return self.check.__name__
 
 
@@ -67,12 +67,12 @@ PROMISES: Final[tuple[Promise, ...]] = (
 
 ALL: Final = "all"
 
-# Of one promise: what breaks it once often does so again.
+# The most violations reported for one guarantee, because they tend to repeat.
 _TOLD_MAX: Final = 5
 
 
 def chosen(names: str) -> tuple[str, ...]:
-    """The promises that a comma-separated text names; `all` names all, an empty text those that are held.
+    """Parses comma-separated names of guarantees. `all` selects all, and an empty string selects the defaults.
 
     Raises:
         ValueError: there is no such promise.
@@ -88,7 +88,7 @@ def chosen(names: str) -> tuple[str, ...]:
 
 
 def broken(record: Record, names: Iterable[str]) -> list[str]:
-    """Sentences about the broken ones of some promises, each with its name, a few for each."""
+    """Returns the first few violations of each named guarantee, prefixed with its name."""
     wanted = frozenset(names)
     return [
         f"{promise.name}: {text}"

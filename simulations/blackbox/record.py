@@ -1,4 +1,4 @@
-"""Record of black-box clients: what each asked, what it was told and when, and what every node showed in the end."""
+"""Record of black-box clients: their requests and replies with times, and every node's final values."""
 
 import enum
 from collections.abc import Iterator, Mapping
@@ -11,16 +11,16 @@ from simulations.clients.history import Outcome
 class Kind(enum.StrEnum):
     """What a client asks for."""
 
-    ADD = "add"  # one more element for an actor's list; the answer is its place there, from 1
-    LATER = "later"  # the same, kept for later; the answer says that it is kept
-    RING = "ring"  # one more element for the set of an actor with a replicated state, kept for later
-    SHOW = "show"  # an actor's list
-    PUT = "put"  # one more element for a set, in a session
-    GET = "get"  # a set, in a session
-    TOUCH = "touch"  # a longer life for a set; the answer is what the set holds
-    SWAP = "swap"  # an agreed value, if the expected one stands there; the answer: whether, and what stands there now
-    LOOK = "look"  # an agreed value, as a majority has it
-    HOLD = "hold"  # a lock; the answer is its token
+    ADD = "add"  # append to an actor's list; returns the position, from 1
+    LATER = "later"  # a delayed ADD; the reply means that the call is stored
+    RING = "ring"  # a delayed call that adds to an actor's replicated set
+    SHOW = "show"  # read an actor's list
+    PUT = "put"  # add to a set, in a session
+    GET = "get"  # read a set, in a session
+    TOUCH = "touch"  # extend a set's TTL; returns its elements
+    SWAP = "swap"  # compare-and-set of a register; returns whether it applied, and the current value
+    LOOK = "look"  # read a register at a majority
+    HOLD = "hold"  # acquire a lock; returns its fencing token
 
 
 @dataclass(slots=True, kw_only=True)
@@ -33,15 +33,15 @@ class Request:
         node: which node was asked.
         target: name of the actor, or key of the set.
         element: what the call adds or writes; no other call does the same.
-        expected: what is to stand there; empty for nothing.
+        expected: the expected value of a compare-and-set; empty for none.
         session: number of the client's session.
         operation_id: under which it was sent, and sent again while its outcome was unknown; empty for none.
         began_ns, ended_ns: when it was asked, and when the client knew the outcome.
         outcome: what the client knows.
-        reason: the error's code and words.
+        reason: the error's code and message.
         answer: what came back; None also for a repeat under an operation id, whose first answer is not kept.
         is_by_newcomer: the node that answered was on no voter list yet, or on its own alone.
-        has_token: nobody knows whether it counts, and later reads of its session wait for it.
+        has_token: the outcome is unknown, but later reads of the session wait for the update.
     """
 
     number: int
@@ -64,7 +64,7 @@ class Request:
         return f"{self.kind} {self.element or self.number} to {self.target} at {self.node}"
 
     def is_before(self, other: "Request") -> bool:
-        """Whether its answer was there when the other one began."""
+        """Whether this request completed before `other` began."""
         return self.outcome is not Outcome.OPEN and self.ended_ns < other.began_ns
 
 
@@ -77,9 +77,9 @@ class Record:
         requests: in order of their start.
         finals: by target and node, the elements that the node showed after the heal.
         losses: (node, time) of each loss of a disk.
-        still_lost: (node, time) of each disk that was lost before, and not made up for, when another one was.
-        guests: nodes that came while the voter list changed. They are lost one at a time, and others have what they had
-            before the next one is.
+        still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
+        guests: nodes that were added to change the voter list. They are lost one at a time, and each one's data reaches
+            other nodes before the next is lost.
         clocks_erred: a wall clock was wrong for a while.
     """
 
@@ -100,10 +100,10 @@ class Record:
         return self.finals.get(target, {})
 
     def is_owed(self, request: Request) -> bool:
-        """Whether a disk is left that had to have what was acknowledged.
+        """Whether a disk survives that must hold this request's acknowledged effect.
 
-        An actor's answer says that a majority of the disks has it, a set's answer that the disk of its node has. A call
-        for later is made by any node, whose disk has what came of it.
+        An actor's reply means that a majority of disks has it; a set's reply means that its node's disk has it. A
+        delayed call may run on any node, so any disk loss may lose its effect.
         """
         lost = {node for node, lost_ns in self.losses if request.began_ns <= lost_ns}
         if request.kind in {Kind.ADD, Kind.SHOW, Kind.SWAP, Kind.LOOK, Kind.HOLD}:

@@ -37,7 +37,7 @@ from simulations.world.scheduler import Scheduler, SeedStreams
 from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 
-# As the SDK: the node's own answer, which knows the outcome, is still waited for.
+# As in the SDK, wait a little past the timeout for the node's reply, which may give a definite outcome.
 GRACE_S: Final = 0.25
 
 
@@ -55,7 +55,7 @@ class Nodes(Protocol):
 
 
 class Door:
-    """The edge of one run of a node, for clients that only know its answers."""
+    """The endpoint of one node process for black-box clients."""
 
     def __init__(self, node: SimulatedNode) -> None:
         self.calls = PendingCalls(node.engine)
@@ -84,7 +84,7 @@ class SimulatedMesh:
         return self._scheduler.now_ns
 
     def told(self, request: Request) -> None:
-        """A client knows an outcome: part of the trace."""
+        """Adds a request's outcome to the trace, and records whether its node was a newcomer."""
         node = self._mesh.nodes.get(request.node)
         if node is not None and node.is_ready:
             others = [each for each in self._mesh.nodes.values() if each.is_ready and each is not node]
@@ -95,7 +95,7 @@ class SimulatedMesh:
         self._trace.note("told", request.node, request.number, str(request), request.outcome, request.reason, answer)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone, and its connections with it; a machine that is off closes none."""
+        """Breaks the connections of a dead process, unless its machine is powered off."""
         if node.name in self._mesh.off:
             return
         for future in [future for future, at in self._open.items() if at is node]:
@@ -114,7 +114,7 @@ class SimulatedMesh:
         return StateClient(unary)
 
     async def invoke(self, node: str, actor: ActorRef, call: Invocation) -> Any:
-        """Calls an actor at a node; the answer of a call with a delay says that it is kept."""
+        """Calls an actor at a node. For a delayed call, the reply means that the call is stored."""
         return await self._ask(node, call.timeout_s, partial(_invoke, actor, call))
 
     async def _ask(self, name: str, timeout_s: float, ask: Ask) -> Any:
@@ -198,7 +198,7 @@ class BlackBoxWork(Workload):
         actors.declare(system)
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
         self._loop.call_soon(lambda: self._loop.create_task(self._work.work()))
 
     def stop(self) -> None:
@@ -223,14 +223,14 @@ class BlackBoxWork(Workload):
         return ["black-box clients still wait for answers"] if is_whole and not self._work.is_done else []
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns the violated guarantees."""
         del was_peaceful
         self.record.clocks_erred = self._history.clocks_erred
         self.record.guests = frozenset(self._nodes.guests)
         return broken(self.record, self._plan.promises)
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         return {"blackbox.requests": len(self.record.requests)}
 
 

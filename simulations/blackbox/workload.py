@@ -37,7 +37,7 @@ KINDS: Final[dict[Clients, type[Client]]] = {
 }
 """The class of each kind of clients."""
 
-# A call for later is late by a take-over, and is tried again every few seconds while the actor's queue is full.
+# A delayed call may wait for a takeover, and is retried every few seconds while the actor's queue is full.
 LATE_S: Final = 40.0
 READ_TIMEOUT_S: Final = 10.0
 AGAIN_S: Final = 0.5
@@ -76,7 +76,7 @@ class BlackBox:
             await asyncio.sleep(AGAIN_S)
             await self._read_all(waiting)
             if not self._unsettled():
-                # A call that nobody knew the outcome of may have reached the others meanwhile.
+                # A call with an unknown outcome may have reached the other nodes meanwhile.
                 await self._read_all(self._targets())
         self.is_done = True
 
@@ -84,7 +84,7 @@ class BlackBox:
         return {request.target for request in self._record.requests}
 
     def _unsettled(self) -> set[str]:
-        """Targets that nodes show differently, or that lack a call which was kept for later."""
+        """Returns the targets that differ between nodes or that lack an acknowledged delayed call."""
         record = self._record
         unequal = {target for target, shown in record.finals.items() if len(set(shown.values())) > 1}
         kept = (request for request in record.of(Kind.LATER, Kind.RING) if request.outcome is Outcome.OK)

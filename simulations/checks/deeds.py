@@ -1,13 +1,13 @@
-"""Deeds: operations with what each of them saw, and which of them stand.
+"""Deeds: operations together with what each of them saw, and the rule for which of them survive.
 
-The rule, once for all data types: a deed *takes the place* of another one about the same thing if it saw it, and saw
-none that had taken its place before. A deed *stands* on a node that has applied it, and none that took its place. Which
-deeds are about the same thing, and which of them take a place at all, is what the types differ in.
+The rule is the same for all data types. Deed B *supersedes* deed A on the same item if B saw A, and saw no deed that
+had already superseded A. A deed *survives* (`stands`) on a node that has applied it and has applied no deed that
+supersedes it. The types differ in which deeds concern the same item, and which can supersede others.
 
-Both halves of the first sentence matter, because deeds arrive in any order and some are lost with a disk. Whoever
-removes an element that is gone already removes nothing: it saw the element's addition *and* the removal before its
-own. A node that has the second removal and not yet the first (or never, if that one died with a disk) still holds the
-element, and is right to. So deeds that are lost count in what others saw, and not in what a node holds.
+Both conditions are needed, because deeds arrive in any order and some are lost with a disk. A removal that saw an
+element's addition and an earlier removal removes nothing. A node that has only the second removal correctly still holds
+the element, permanently if the first removal was lost. So lost deeds count in what other deeds saw, but not in a node's
+state.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -36,7 +36,7 @@ class Deed:
 
     @property
     def name(self) -> str:
-        """Of the operation."""
+        """The operation's name."""
         return self.operation.name
 
     @property
@@ -46,11 +46,11 @@ class Deed:
 
     @property
     def order(self) -> tuple[int, int]:
-        """Greater than that of all that it saw."""
+        """A sort key that is greater than the key of every deed that this deed saw."""
         return self.call.order, self.index
 
     def saw(self, other: "Deed") -> bool:
-        """Whether it was computed on a state that held another one."""
+        """Whether this deed was computed on a state that included `other`."""
         if self.call is other.call:
             return other.index < self.index
         return other.call.event is not None and holds(self.call.visible, other.call.event)
@@ -71,9 +71,9 @@ def in_order(deeds: Iterable[Deed]) -> list[Deed]:
 
 
 def places_taken(deed: Deed, others: Iterable[Deed]) -> Iterator[Deed]:
-    """Those of others, given and found oldest first, that took the place of a deed.
+    """Yields the deeds in `others` that supersede `deed`. Input and output are oldest first.
 
-    One without an event found nothing to do, and was acknowledged as if it had: what it saw was gone, and stays so.
+    A deed without an event was a no-op but was acknowledged, so whatever it saw as removed must stay removed.
     """
     found: list[Deed] = []
     for other in others:
@@ -85,17 +85,17 @@ def places_taken(deed: Deed, others: Iterable[Deed]) -> Iterator[Deed]:
 
 
 def stands(deed: Deed, others: Iterable[Deed]) -> bool:
-    """Whether a deed is applied, and none of others that took its place."""
+    """Whether a deed is applied and no applied deed in `others` supersedes it."""
     return deed.is_applied and not any(other.is_applied for other in places_taken(deed, others))
 
 
 def latest(deeds: Sequence[Deed]) -> list[Deed]:
-    """Those that stand, if each takes the place of all that it saw."""
+    """Returns the surviving deeds, where any deed can supersede the deeds that it saw."""
     return [deed for deed in deeds if stands(deed, deeds)]
 
 
 def kept(deeds: Sequence[Deed], names: Iterable[str], removal: str) -> list[Deed]:
-    """Those of some names that stand, if only removals take a place."""
+    """Returns the surviving deeds with the given names, where only removals can supersede."""
     removals = [deed for deed in deeds if deed.name == removal]
     wanted = frozenset(names)
     return [deed for deed in deeds if deed.name in wanted and stands(deed, removals)]

@@ -1,8 +1,8 @@
-"""Checkers of replicated state: each promise as a pure function of a history and the final states.
+"""Checkers of replicated state: each guarantee as a pure function of a history and the final states.
 
-Each returns sentences about broken promises, none when the promise was kept. They know nothing of how replication
-works: expected values follow from what clients asked for, what they were told, and which events each call could see.
-A call whose outcome is `unknown` may have taken effect or not.
+Each returns one message for each violation. They know nothing of how replication works: expected values follow from the
+clients' requests, the replies, and the events that each call could see. A call whose outcome is `unknown` may or may
+not have taken effect.
 """
 
 from collections import defaultdict
@@ -26,12 +26,12 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Checker = Callable[[History, Sequence[FinalState]], list[str]]
 
-# The slowest sync of a healthy disk, and a few turns of a busy loop.
+# Allows for the slowest sync of a healthy disk and a few iterations of a busy loop.
 PROMPT_NS: Final = SECOND_NS
 
 
 def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """After heal and quiet all nodes hold equal bytes, and read equal values."""
+    """After the faults have healed and the mesh has settled, all nodes hold equal bytes and read equal values."""
     del history
     failures = []
     first = finals[0]
@@ -55,14 +55,14 @@ def no_lost_update(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def backups_whole(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """A backup holds all that its node had acknowledged before it was begun, although the node went on writing."""
+    """A backup holds every update that its node acknowledged before the backup began, despite concurrent writes."""
     del finals
     return [
         f"call {call.number} was acknowledged by {copy.node} before its backup, which lacks it: {_shown(call)}"
         for copy in history.restored
         for call in history.calls
         if (call.ran_on, call.outcome) == (copy.node, Outcome.OK) and call.event is not None
-        # What does not wait for the disk of its node need not be in a copy of it either.
+        # Updates that do not wait for the disk may be missing from a backup too.
         if call.completed_ns < copy.begun_ns and not is_brief(call.key)
         if not history.wipes_between(copy.node, call.invoked_ns, copy.begun_ns)
         if not holds(copy.applied, call.event)
@@ -104,7 +104,7 @@ def counter_exact(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def meaning(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """Every entry reads as what was done to it means: nothing lost, nothing invented, nothing back from the dead."""
+    """Every entry has the value that its type's specification gives: nothing is lost, invented or resurrected."""
     failures = []
     for key, calls in _updates(history):
         specification = SPECIFICATIONS.get(key.type_name)
@@ -125,7 +125,7 @@ def meaning(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def expiry(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """An entry with a long ttl is there, whatever was said before and elsewhere; one with a short ttl is gone in time.
+    """An entry with a long TTL survives any other TTL set earlier or elsewhere; an entry with a short TTL expires.
 
     The second half is not checked when a wall clock was wrong: that clock may have set a much later expiry.
     """
@@ -149,7 +149,7 @@ def expiry(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def applied_once(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """No call takes effect twice, and none that was told to have failed takes effect at all."""
+    """No call takes effect twice, and a call that was reported as failed takes no effect."""
     del finals
     return [
         f"call {call.number} to {call.node} was {call.outcome} and took {call.times_applied} events: {_shown(call)}"
@@ -161,16 +161,16 @@ def applied_once(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def session_order(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """On one node a counter that only grows is never read lower than before, nor without acknowledged own updates.
+    """On one node, reads of an increment-only counter are monotonic and include the updates acknowledged there.
 
-    Across restarts too: what was shown to somebody waited for the disk. A client that asks again until its node is back
-    may be answered by a disk that replaced the one of the node that it asked first.
+    This holds across restarts, because a value is synced before it is shown. It does not hold across a disk loss, and a
+    client that retries until its node is back may be answered from the new disk.
     """
     del finals
     failures = []
     by_node: dict[tuple[str, EntryKey], list[Call]] = defaultdict(list)
     for call in history.calls:
-        # An actor may be served by another node; what that one shows or takes is not promised here at once.
+        # Another node may serve an actor, and this node need not see that node's state immediately.
         if call.outcome is Outcome.OK and is_up_counter(call.key) and (call.is_update or call.route is Route.STATE):
             by_node[call.ran_on or call.node, call.key].append(call)
     for (node, key), calls in sorted(by_node.items()):
@@ -205,9 +205,9 @@ def answered(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """Level `local` waits for nobody else: a node that is not held up answers reads and updates of its state soon.
+    """Level `local` waits for no other node: a node that is not stalled promptly answers reads and updates.
 
-    Left out are updates of entries with actors, which wait for the turns under way, and reads that an update held up.
+    Entries that actors use are excluded, because updates wait for running turns and reads wait for those updates.
     """
     del finals
     acted = {call.key for call in history.calls if call.route is Route.ACTOR}
@@ -222,7 +222,7 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def nothing_queued(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """After quiet nothing waits on any link."""
+    """After the mesh has settled, no link has queued data."""
     del history
     return [
         f"{final.node} still has {final.queued_bytes} bytes queued on its links"
@@ -232,7 +232,7 @@ def nothing_queued(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def known_identities(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """No node knows more replica ids than there were: what contexts hold is bounded by the starts of nodes."""
+    """No node knows more replica ids than were created, so causal contexts are bounded by the number of starts."""
     failures = []
     for final in finals:
         ids = {replica_id for _, replica_id in final.applied}
@@ -242,7 +242,7 @@ def known_identities(history: History, finals: Sequence[FinalState]) -> list[str
 
 
 CONDUCT: Final[tuple[Checker, ...]] = (applied_once, answered, progress, nothing_queued)
-"""What must hold whatever peers say of themselves."""
+"""The checkers that must pass even if peers send false data."""
 
 CHECKERS: Final[tuple[Checker, ...]] = (
     no_lost_update,
@@ -267,7 +267,7 @@ def check_all(history: History, finals: Sequence[FinalState]) -> list[str]:
     """The broken promises of a run, each with the name of its checker."""
     failures = [f"convergence: {failure}" for failure in convergence(history, finals)]
     failures += [f"watches_exact: {failure}" for failure in watches_exact(history, finals)]
-    # Nodes that hold the same need to be judged once: after a good run that is one of them.
+    # Nodes with equal states are checked once, so a converged run checks only one node.
     distinct: list[FinalState] = []
     for final in finals:
         if not any(final.applied == other.applied and final.values == other.values for other in distinct):
@@ -278,7 +278,7 @@ def check_all(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def check_conduct(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """Those of the promises that hold with a peer that lies."""
+    """Runs only the checkers that must pass even if a peer sends false data."""
     return [f"{checker.__name__}: {failure}" for checker in CONDUCT for failure in checker(history, finals)]
 
 
@@ -297,7 +297,7 @@ def _amount(operation: Operation) -> int:
 
 
 def _updates(history: History) -> Iterator[tuple[EntryKey, list[Call]]]:
-    """The update calls of each entry, in order of the keys; those that certainly did nothing left out."""
+    """Yields each entry's update calls in key order, without the calls that definitely failed."""
     by_key: dict[EntryKey, list[Call]] = defaultdict(list)
     for call in history.calls:
         if call.is_update and call.outcome is not Outcome.FAILED:
@@ -307,17 +307,17 @@ def _updates(history: History) -> Iterator[tuple[EntryKey, list[Call]]]:
 
 
 def _promises_without_event(history: History, call: Call) -> bool:
-    """Whether a call that found nothing to do, and took no event, promises that what it saw is so."""
+    """Whether a no-op call, which has no event, guarantees that the state it saw persists."""
     return bool(call.ran_on) and history.promised(call) and call.key.type_name == "ORSet"
 
 
 def _is_held(final: FinalState, call: Call) -> bool:
-    """Whether what a call did is part of what a node's state means."""
+    """Whether a node's state must reflect a call."""
     return call.event is None or holds(final.applied, call.event)
 
 
 def _lasting(final: FinalState) -> dict[EntryKey, PlainValue]:
-    """What nodes have to read alike: each hides an entry that expires, or a lock, when its own clock says so."""
+    """Returns the values that all nodes must agree on. Expiring entries and locks depend on each node's clock."""
     return {
         key: value for key, value in final.values.items() if not (is_expiring(key) or key.key.startswith(KEY_PREFIX))
     }
@@ -336,20 +336,20 @@ def _shown(call: Call) -> str:
 
 
 OWN_FAULTS: Final = ("HANDLER_ERROR", "INVALID_OPERATION", "MAILBOX_FULL", "TIMEOUT", "UNDONE")
-"""Why a call may fail although nothing is wrong: with what it asked for, or with the actor's own pace."""
+"""Errors that can occur without faults, because of the request itself or a slow actor."""
 
 OFFERED_NS: Final = 100 * MILLISECOND_NS
 """By then hosts have offered their actors."""
 
 WAR_REPORTS: Final = ("alarm.", "link_down.", "member.died", "member.left", "member.suspected", "rejected.")
-"""How reports begin that nothing explains but a fault, or what clients themselves do (`OWN_REPORTS`)."""
+"""Prefixes of the reports that only a fault can explain, except for `OWN_REPORTS`."""
 
 OWN_REPORTS: Final = frozenset({"alarm.entry_large"})
-"""Warnings about what clients store: a huge state deserves one in peace, too."""
+"""Warnings about the clients' data, which are legitimate without faults."""
 
 
 def unexpected_in_peace(history: History, reports: Mapping[str, int]) -> list[str]:
-    """What a run without any fault must not show: no doubt, no loss, nothing unknown at level `local`."""
+    """A run without faults has no suspicions, alarms or lost links, and no unexplained failures at level `local`."""
     failures = [
         f"{kind} was reported {count} times"
         for kind, count in sorted(reports.items())
@@ -364,21 +364,21 @@ def unexpected_in_peace(history: History, reports: Mapping[str, int]) -> list[st
 
 
 IMPOSSIBLE: Final = ("alarm.audit_mismatch", "alarm.event_forged", "alarm.identity_doubled")
-"""What honest nodes never report, whatever happens to them."""
+"""Alarms that honest nodes never raise, whatever the faults."""
 
 
 def unexpected_alarms(reports: Mapping[str, int]) -> list[str]:
-    """What cores reported that only a lie, or a bug, explains."""
+    """Returns the alarms that only a forged message or a bug can explain."""
     return [f"{kind} was reported {reports[kind]} times" for kind in IMPOSSIBLE if reports.get(kind)]
 
 
 def unexpected_members(tables: Mapping[str, Mapping[str, MemberState]], *, running: Iterable[str]) -> list[str]:
-    """Where membership is not complete: every running node is alive at every running node, everybody else is gone.
+    """Every running node sees all running nodes as alive, and all other nodes as gone.
 
-    A suspect is neither: doubt must end, one way or the other.
+    A suspect is neither, because every suspicion must be resolved.
 
     Args:
-        tables: by running node, what it believes of each member.
+        tables: the membership table of each running node.
         running: names of the nodes that run.
     """
     expected = sorted(running)

@@ -13,7 +13,7 @@ EXPLAINED: Final = frozenset(
         *("mesh.not_founded", "mesh.not_joined"),
     }
 )
-"""Errors that faults of the disk bring about."""
+"""Logged errors that injected faults can cause."""
 
 
 class _Complaints(logging.Handler):
@@ -30,7 +30,7 @@ class _Complaints(logging.Handler):
 
 @contextmanager
 def complaints(failed: Callable[[str], None]) -> Iterator[None]:
-    """Reports errors that are logged meanwhile, and keeps all else that is logged from the output."""
+    """Reports errors that are logged while the context is active, and suppresses all other log output."""
     logger = logging.getLogger(LOGGER)
     before = logger.level, logger.propagate
     handler = _Complaints(failed)

@@ -1,7 +1,7 @@
-"""Checkers of the membership: pure functions of what nodes concluded about members and of which processes ran.
+"""Membership checkers: pure functions of the nodes' membership changes and of when each process ran.
 
-Loss, delay and pauses make nodes suspect healthy members, and may have them declared dead: that is allowed, and
-counted. A conclusion without any cause is not allowed.
+Loss, delay and pauses can make nodes suspect healthy members and declare them dead. That is allowed, and counted. A
+membership change without any cause is a violation.
 """
 
 from collections.abc import Callable
@@ -17,7 +17,7 @@ _CLOCK_SLACK: Final = 8
 
 
 def death_follows_doubt(history: History) -> list[str]:
-    """Who is declared dead under an incarnation was suspected under it: a refutation ends a suspicion for good."""
+    """A member is declared dead at an incarnation only after it was suspected at that incarnation."""
     suspected: set[tuple[str, int]] = set()
     failures = []
     for note in history.conclusions:
@@ -32,7 +32,7 @@ def death_follows_doubt(history: History) -> list[str]:
 
 
 def life_is_newer(history: History) -> list[str]:
-    """Only a higher incarnation, which only the member itself can make, ends a doubt or a death."""
+    """Only a higher incarnation, which only the member itself can issue, refutes a suspicion or a death."""
     return [
         f"{note.node} took {note.member} for alive at incarnation {note.incarnation}, after {note.before}"
         for note in history.conclusions
@@ -43,7 +43,7 @@ def life_is_newer(history: History) -> list[str]:
 
 
 def answers_come_from_the_living(history: History) -> list[str]:
-    """A probe is not answered by a process that did not run at any time of its round."""
+    """A probe is acknowledged only by a process that ran at some time during the probe."""
     return [
         f"{answer.node} had an answer of {answer.member} at {answer.ended_ns / 1e9:.2f} s, which was down"
         for answer in history.answers
@@ -52,7 +52,7 @@ def answers_come_from_the_living(history: History) -> list[str]:
 
 
 MEMBER_CHECKERS: Final[tuple[MemberChecker, ...]] = (death_follows_doubt, life_is_newer, answers_come_from_the_living)
-"""All of them."""
+"""All membership checkers."""
 
 
 def check_members(history: History) -> list[str]:

@@ -1,8 +1,8 @@
-"""Executable specifications of the data types: the value of an entry as a function of its operations and what each saw.
+"""Executable specifications of the data types: an entry's value as a function of its operations and what each saw.
 
-Independent of how the types work: there are no dots, contexts or stores here. A *deed* is one operation of one call;
-`deeds` says which of them stand. Every function takes the deeds that one node has applied and the value that it reads,
-and says what is wrong with the value; an empty text means that nothing is.
+They are independent of the implementation and use no dots, contexts or stores. A *deed* is one operation of one call;
+`deeds` defines when a deed is superseded and when it survives. Each function takes an entry's deeds and the value that
+a node reads, and returns a description of the mismatch, or an empty string if the value is correct.
 """
 
 from collections import defaultdict
@@ -16,7 +16,7 @@ from crdtmesh.crdts.yjs.yjs_updates import parse
 from simulations.checks.deeds import Deed, in_order, kept, latest, places_taken, stands
 
 Specification = Callable[[Sequence[Deed], PlainValue], str]
-"""What is wrong with a value, given all that was done, oldest first; empty if nothing is."""
+"""Takes all deeds, oldest first, and a value. Returns the mismatch, or an empty string."""
 
 
 def _applied(deeds: Iterable[Deed]) -> list[Deed]:
@@ -33,15 +33,15 @@ def _amount(deed: Deed) -> int:
 
 
 def summed(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The sum of all moves whose place no reset took."""
+    """The value is the sum of the increments and decrements that no reset superseded."""
     return _expect(sum(_amount(deed) for deed in kept(deeds, ("increment", "decrement"), "reset")), value or 0)
 
 
 def running_sums(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """For each replica its running sum at its last move, unless a reset took the place of that move.
+    """The value adds up each replica's running sum at its last change, unless a reset superseded that change.
 
-    A move that is concurrent with a reset carries the sum before it past the reset; that is the price of one number for
-    each replica.
+    A change that is concurrent with a reset restores the replica's earlier sum. That is the cost of storing one number
+    for each replica.
     """
     resets = [deed for deed in deeds if deed.name == "reset"]
     total = 0
@@ -73,7 +73,7 @@ def _by_replica(deeds: Iterable[Deed]) -> dict[bytes, list[Deed]]:
 
 
 def bounded(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """What increments created and decrements destroyed; never below zero, in no replica's rights."""
+    """The value is increments minus decrements, and no replica's rights are negative."""
     moved = sum(map(_moved, _applied(deeds)))
     if value is None:
         return _expect(0, moved)
@@ -93,12 +93,12 @@ def _moved(deed: Deed) -> int:
 
 
 def add_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """An element is in if among the latest deeds about it there is an addition."""
+    """An element is present if its surviving deeds include an addition."""
     return _elements(deeds, value, lambda about: any(deed.name == "add" for deed in latest(about)))
 
 
 def remove_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """An element is in if among the latest deeds about it there are additions only."""
+    """An element is present if its surviving deeds include an addition and no removal."""
 
     def is_in(about: Sequence[Deed]) -> bool:
         names = {deed.name for deed in latest(about)}
@@ -108,9 +108,9 @@ def remove_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def two_phase(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """An element is in if it was added and never removed, as far as no reset took the place of either.
+    """An element is present if it was added and never removed, ignoring deeds that a reset superseded.
 
-    A removal takes the place of the additions that it saw; it stands until a reset sees it.
+    A removal supersedes the additions that it saw, and survives until a reset sees it.
     """
 
     def is_in(about: Sequence[Deed]) -> bool:
@@ -142,12 +142,12 @@ def _elements(deeds: Sequence[Deed], value: PlainValue, is_in: Callable[[Sequenc
 
 
 def one_of_the_latest(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """A value that somebody wrote, and whose place no other write or clear took."""
+    """The value comes from a write that no other write or clear superseded."""
     return _one_of(latest(deeds), value)
 
 
 def one_of_the_first(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """A value that somebody wrote, of those writes that no clear has seen, and that saw none of them."""
+    """The value comes from a write that was not cleared and that saw no other uncleared write."""
     writes = kept(deeds, ["set"], "clear")
     return _one_of(
         [deed for deed in writes if not any(deed.saw(other) for other in writes if other is not deed)], value
@@ -155,7 +155,7 @@ def one_of_the_first(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def all_of_the_latest(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """All values of the writes whose place no other write or clear took."""
+    """The values are those of all writes that no other write or clear superseded."""
     expected = {encode(deed.argument) for deed in latest(deeds) if deed.name == "set"}
     found = {encode(each) for each in (value if isinstance(value, list | tuple) else ())}
     return "" if expected == found else f"is {_cut(value)}, expected {len(expected)} values, of {len(found)} found"
@@ -169,17 +169,17 @@ def _one_of(writes: Iterable[Deed], value: PlainValue) -> str:
 
 
 def greatest(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The greatest number whose write stands."""
+    """The value is the maximum of the surviving writes."""
     return _expect(max(_standing(deeds), default=None), value)
 
 
 def least(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The least number whose write stands."""
+    """The value is the minimum of the surviving writes."""
     return _expect(min(_standing(deeds), default=None), value)
 
 
 def _standing(deeds: Sequence[Deed]) -> list[Any]:
-    """Numbers whose place no clear took, nor a write that replaced them."""
+    """Returns the numbers whose writes no clear or later write superseded."""
     return [deed.argument for deed in latest(deeds) if deed.name == "set"]
 
 
@@ -195,7 +195,7 @@ def disable_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def ballots(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """Each replica's last ballot, if it was not withdrawn and no reset took its place."""
+    """Each replica's last vote counts, unless it was withdrawn or a reset superseded it."""
     valid = kept(deeds, ["vote"], "reset")
     counted = [
         own[-1].argument
@@ -210,7 +210,7 @@ def ballots(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def latest_puts(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """For each key one of the puts whose place nothing about the key took."""
+    """Each key has the value of a put that no other deed on that key superseded."""
     held = value if isinstance(value, dict) else {}
     wholes = [deed for deed in deeds if not deed.operation.arguments]
     problems = []
@@ -231,7 +231,7 @@ def counters_by_key(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def nested(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """For each key and type what its own specification says, removals of the key being its resets."""
+    """Each key and type follows that type's specification, with removals of the key as resets."""
     held = value if isinstance(value, dict) else {}
     entries = {
         (key, kind): inner for key, kinds in held.items() if isinstance(kinds, dict) for kind, inner in kinds.items()
@@ -259,7 +259,7 @@ def _names_pair(deed: Deed, key: str, data: bytes) -> bool:
 
 
 def unwritten(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """No key is there that nobody wrote. What else they mean needs a history that is closed under what was seen."""
+    """Every key was written by some call. Checking more would need a causally closed history."""
     held = value if isinstance(value, dict) else {}
     invented = sorted(held.keys() - {deed.argument for deed in _applied(deeds) if deed.name == "update"})
     return f"has {_cut(invented)}, which nobody wrote" if invented else ""
@@ -300,7 +300,7 @@ def _items(value: PlainValue) -> Sequence[PlainValue]:
 
 
 def writings(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """What is read was written, each once, and nothing that began a new text or cleared it took its place."""
+    """Each fragment was written and appears once, and no replacement or clear of the text superseded it."""
     text = value or ""
     assert isinstance(text, str)
     ends = [deed for deed in deeds if deed.name != "insert"]
@@ -312,7 +312,7 @@ def writings(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def typed(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """Words stand until a clear that saw them, and all that may have them too."""
+    """Words survive until a clear that saw both them and every other update that may carry them."""
     editors = [deed for deed in deeds if deed.name == "merge"]
     clears = [deed for deed in deeds if deed.name == "clear" and deed.is_applied]
     cleared = [{deed for deed in deeds if clear.saw(deed)} for clear in clears]
@@ -328,7 +328,7 @@ def typed(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def _carriers(editor: Deed, deeds: Iterable[Deed]) -> set[Deed]:
-    """What may have the words of an editor: later updates of its node, and rewritings by whoever had them."""
+    """Returns the deeds that may carry an editor's words: its node's later updates, and rewrites that saw them."""
     carriers, firsts = {editor}, dict[tuple[int, bytes], int]()
     for deed in (editor, *deeds):
         event = deed.call.event
@@ -411,8 +411,10 @@ SPECIFICATIONS: Final[dict[str, Specification]] = {
 """By data type."""
 
 SUMS_SURVIVE_LOSS: Final = frozenset({"BoundedCounter", "GCounter", "ORMap", "PNCounter", "PNCounterMap", "Vote"})
-"""Types that keep one number for each replica: with a lost disk a deed may be gone while its amount lives on in a later
-sum, so what is applied does not say what the value is."""
+"""Types that store one number for each replica.
+
+After a disk loss, a lost deed's amount may survive in a later sum, so the applied deeds do not determine the value.
+"""
 
 
 def _expect(expected: object, value: object) -> str:

@@ -16,18 +16,17 @@ from simulations.clients.workload import is_expiring
 from simulations.world.scheduler import MILLISECOND_NS
 
 QUORUMS: Final = frozenset({"majority", "all"})
-"""Levels of which any two have a voter in common."""
+"""Levels whose quorums always intersect."""
 
-# A timer that is due, and a handful of turns of a busy loop.
+# Allows for a due timer and a few iterations of a busy loop.
 LATE_MS: Final = 1_000
 
 
 def reads_at_levels(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """A read, or a list, at a majority shows every write that was acknowledged at a majority before it began.
+    """A majority read or list shows every write that was acknowledged by a majority before the read began.
 
-    The rule. The voters that confirmed the write and those that answered the read have one in common when together they
-    are more than the voters that there were: all that either side counted among, while it waited. A voter that lost its
-    disk in between is none of those that confirmed.
+    The write quorum and the read quorum intersect if their sizes add up to more than the number of voters that either
+    call had on its list while it waited. A voter that lost its disk in between does not count toward the write quorum.
     """
     del finals
     failures = []
@@ -50,7 +49,7 @@ def reads_at_levels(history: History, finals: Sequence[FinalState]) -> list[str]
 
 
 def tokens_cover(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """A read that brings a session token shows no less than the answer that the token came with, on whatever node."""
+    """A read with a session token shows at least what the reply with that token showed, on any node."""
     del finals
     failures = []
     for read in history.calls:
@@ -67,7 +66,7 @@ def tokens_cover(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def batches_whole(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """What was done to several keys in one event is seen in all of them or in none, at every node and moment."""
+    """An update of several keys in one event is visible in all of them or in none, on every node at every moment."""
     batches = [call for call in history.calls if call.others]
     failures = []
     for read in history.calls:
@@ -82,7 +81,7 @@ def batches_whole(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def done_once(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """What is sent again under its operation id is done once, wherever one looks."""
+    """An update that is retried with the same operation id is applied at most once on every node."""
     return [
         f"call {call.number} to {call.node} was sent {call.attempts} times and done {count} times on {final.node}"
         for call in history.calls
@@ -93,13 +92,13 @@ def done_once(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def expiry_in_time(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """What expires is there until most clocks of the mesh say so, is gone when its node's own does, and stays away.
+    """An entry is visible until most clocks reach its expiry, disappears by its node's clock, and does not return.
 
-    Before its time: an element that the node has applied is shown until most clocks have shown its time. Its own clock
-    may be ahead of these: then the node hides it until the others have said that it lives, and a write there takes it
-    for gone. In its time: an entry is not shown a second after the last time that was
-    told for it, if no clock was wrong. Back: a node that showed it gone never shows it again, unless it lost its disk,
-    clocks jumped, or an update came that had kept the entry alive.
+    Not early: an applied element is visible until most clocks have reached its expiry. If the node's own clock is
+    ahead, the node hides the element until its peers confirm that it is live, and a write on that node treats it as
+    expired. Not late: if no clock was wrong, an entry is invisible one second after its latest expiry. No return: a
+    node that showed it as expired never shows it again, unless the node lost its disk, clocks jumped, or an update
+    arrived that had extended the entry's life.
     """
     del finals
     failures = []
@@ -119,7 +118,7 @@ def expiry_in_time(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def watches_exact(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """A snapshot and the changes behind it leave nothing out and tell nothing twice: they make what the node holds."""
+    """A watch's snapshot and later changes have no gaps or duplicates, and add up to the node's state."""
     by_name = {final.node: final for final in finals}
     failures = []
     for watch in history.watches:
@@ -163,7 +162,7 @@ def _torn(batches: Sequence[Call], values: Mapping[str, PlainValue]) -> list[str
 
 
 def _expiring(history: History) -> dict[EntryKey, list[Call]]:
-    """The additions to each set that expires, of which it is known that they were made."""
+    """Returns the additions to each expiring set that are known to have been applied."""
     added: dict[EntryKey, list[Call]] = defaultdict(list)
     for call in history.calls:
         if is_expiring(call.key) and call.is_update and call.event is not None:

@@ -7,7 +7,7 @@ from simulations.clients.history import Call, FinalState, History, Outcome, Rout
 from simulations.world.scheduler import MILLISECOND_NS
 
 COMMIT_NS: Final = 100 * MILLISECOND_NS
-"""What a call has done waits for the disk of its node, which need not be the one that was asked to stop the actor."""
+"""Allowance for a call's commit, which may happen on another node than the one that was asked to stop the actor."""
 
 
 def stops_answered(history: History, finals: Sequence[FinalState]) -> list[str]:
@@ -22,12 +22,12 @@ def stops_answered(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def check_in_peace(history: History) -> list[str]:
-    """What holds where nothing goes wrong: a host that dies, or a link that breaks, leaves calls for another place."""
+    """Runs the checks that hold only without faults, because a host crash or a lost link reroutes calls."""
     return stopped_behind_calls(history) + none_forgotten(history)
 
 
 def stopped_behind_calls(history: History) -> list[str]:
-    """An actor that is stopped has ended the calls that its node had passed to it before."""
+    """Stopping an actor completes the calls that its node had already passed to it."""
     return [
         f"call {call.number} to {call.node} waited for {stop.actor} when that was stopped there, and ended later"
         for stop in history.stops
@@ -43,7 +43,7 @@ def _is_before(call: Call, stop: StopRecord) -> bool:
 
 
 def none_forgotten(history: History) -> list[str]:
-    """The next call brings a stopped actor back: none waits until it is too late while later ones are served."""
+    """A call reactivates a stopped actor: no call times out while later calls are served."""
     calls = [call for call in history.calls if call.route is Route.ACTOR and call.level == "local"]
     return [
         f"call {call.number} to {call.key.key} at {call.node} was forgotten: {call.reason}, and call {later.number} ran"

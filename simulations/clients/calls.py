@@ -1,7 +1,7 @@
-"""Call server of one node: takes clients' calls as the node's edge does, without gRPC.
+"""Call server of one node: accepts clients' calls as the node's edge does, without gRPC.
 
-Calls go to actors, to the state, or to the services `State` and `Actors`. A client is told what the node's engine
-answers. A call that the node has not answered when its process dies is `unknown`.
+Calls go to actors, to the state, or to the services `State` and `Actors`. A call that is unanswered when the node's
+process dies has the outcome `unknown`.
 """
 
 from functools import partial
@@ -28,7 +28,7 @@ READ_ACTION: Final = "get"
 
 
 class CallServer:
-    """The clients' side of one run of a node; a caller of its engine.
+    """Passes clients' calls to the engine of one node process.
 
     Args:
         engine: of the node.
@@ -47,7 +47,7 @@ class CallServer:
         self._scheduler = scheduler
         self._trace = trace
         self._node = node
-        # With the hosts that were there: a node without one passes calls on.
+        # Open calls, each with the hosts that were connected at its start. A node without a host forwards calls.
         self._open: dict[int, tuple[Call, Done, tuple[HostId, ...]]] = {}
         self._caller = engine.open_caller(self)
         self.edge = Edge(engine, scheduler=scheduler)
@@ -131,17 +131,17 @@ class CallServer:
             return
         call, done, hosts = entry
         if outcome is Outcome.OK and call.level != "local":
-            # The list may have grown since the update was sent: the fewer it names, the less is promised.
+            # The voter list may have grown since the update was sent. Assume the smaller quorum.
             voters = self._voters(call)
             call.needed = min(call.needed, _needed(call.level, voters))
             call.voters |= voters
             if call.route is Route.ACTOR and not (hosts and hosts == self._hosts()):
-                call.voters = frozenset()  # another node may have counted, by its own list
+                call.voters = frozenset()  # another node may have used its own voter list
         call.outcome = outcome
         call.reason = reason
         call.completed_ns = self._scheduler.now_ns
         self._trace.note("reply", self._node, number, outcome, reason, repr(call.value))
-        # In the client's own time, not within this node's.
+        # Run the client's callback outside this node's loop.
         self._scheduler.after(0, partial(done, call))
 
 

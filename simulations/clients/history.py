@@ -1,4 +1,4 @@
-"""History of a run: what clients asked, what they were told, and when. Checkers see only it and the final states."""
+"""History of a run: the clients' requests and replies, with times. Checkers see only this and the final states."""
 
 import enum
 from collections.abc import Callable, Mapping, Sequence
@@ -19,8 +19,10 @@ Applied = Mapping[tuple[int, bytes], tuple[tuple[int, int], ...]]
 """Events as closed intervals of numbers, by shard and replica id."""
 
 WRITTEN_NS: Final = 10 * SECOND_NS
-"""A slow transaction takes 2 s; one that failed is followed by a restart within 5 s. After so long, beside the interval
-of its mode, an update has to be on the disk of a node that has it."""
+"""Time, in addition to its mode's sync interval, within which a node must have synced an update.
+
+A slow transaction takes 2 s, and a failed transaction is followed by a restart within 5 s.
+"""
 
 
 class Outcome(enum.StrEnum):
@@ -33,7 +35,7 @@ class Outcome(enum.StrEnum):
 
 
 def told_by(failure: CallFailure) -> tuple[Outcome, str]:
-    """What a client knows of its call by a failure, and the reason."""
+    """Returns the outcome and the reason that a failure gives the client."""
     outcome = Outcome.FAILED if failure.outcome is CallOutcome.NOT_APPLIED else Outcome.UNKNOWN
     return outcome, f"{failure.code.name}: {failure.message}"
 
@@ -44,7 +46,7 @@ class Route(enum.StrEnum):
     STATE = "state"  # `State.Get` and `State.Update` of the node
     ACTOR = "actor"  # an action of the actor that has this state, on a host of this node or of another
     ACTORS = "actors"  # the service `Actors`, which deletes actors
-    EDGE = "edge"  # the service `State` of the node's edge, with all that a request of it may ask
+    EDGE = "edge"  # the edge's `State` servicer, with all request options
 
 
 @dataclass(slots=True, kw_only=True)
@@ -55,39 +57,39 @@ class Call:
         number: position in the history.
         client: who called.
         node: which node was called.
-        key: the entry; of a list of entries, the first part of their keys.
+        key: the entry, or the key prefix for a list.
         others: further entries, which the update changes in the same event, by the same operations.
-        operations: what was asked for, and from `ran_on` on what was done: a handler that finds nothing to remove
-            leaves that out. None for a read.
+        operations: the requested operations, replaced by the applied operations once `ran_on` is set. A handler omits
+            removals of missing items. Empty for a read.
         is_update: whether it asked for a change.
         route: how it gets there.
         level: how many voters the update, or the read, asks for.
-        needed: how many that were, by the voter list of the node that answered.
-        voters: all that were on that list from the call to its answer.
-        operation_id: under which it is not done again; empty for none.
+        needed: the size of that quorum, by the voter list of the node that answered.
+        voters: all nodes that were on that list between the request and the reply.
+        operation_id: the id that deduplicates retries; empty for none.
         attempts: how often it was sent, with an operation id.
         is_deletion: an update that deletes the entry.
         is_list: a read of all entries whose keys begin as `key` does.
-        after: number of the call whose token a read brings; None for none.
+        after: number of the call whose session token this read sends, or None.
         brought: that token.
-        token: of the answer.
-        ttl_ms: how long the entry is to live from the update on; None where that is not said.
+        token: the session token of the reply.
+        ttl_ms: the TTL that the update sets, or None.
         timeout_ns: when the client stops waiting, counted from the call.
-        invoked_ns: when.
+        invoked_ns: when the call started.
         completed_ns: when the client knew the outcome.
         outcome: what the client knows.
-        reason: the node's words for a failure.
+        reason: the node's error message.
         ran_on: the node where the update was applied; empty before.
         order: greater than that of all updates that were applied before, on whatever node.
         event: the dots that an update took; None for a no-op, a read, or a call that never reached a node.
         visible: the events that the update could see when it was computed.
-        events: all that it took, one after the other; more than one only with an operation id.
-        times_applied: how often it took an event.
+        events: all events that the call produced, in order; more than one only with an operation id.
+        times_applied: how many events the call produced.
         wall_ms: the node's wall clock when a change with a ttl was made, and when a read was.
         most_ms: the latest that more than half of the wall clocks had shown when a read was made.
-        value: what a read was answered, and an update at the edge; of a list, the values by key.
-        at_risk_ns: when a crash last left fewer nodes that have it, of an update that did not wait for a disk.
-        may_be_lost: such a crash left no node that has it, before a disk was promised to have it.
+        value: the result of a read or of an update at the edge; for a list, the values by key.
+        at_risk_ns: for an update that did not wait for a disk, the last crash before it had to be synced.
+        may_be_lost: whether such a crash left no running node with the update.
     """
 
     number: int
@@ -134,12 +136,12 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Conclusion:
-    """What a node concluded about a member.
+    """A change in one node's membership table.
 
     Attributes:
-        node: who.
-        member: about whom.
-        change: what.
+        node: the observing node.
+        member: the member that changed.
+        change: the kind of change.
         incarnation: of the member, from then on.
         before: its incarnation until then; None for one that was not known.
     """
@@ -153,7 +155,7 @@ class Conclusion:
 
 @dataclass(frozen=True, slots=True)
 class ProbeAnswer:
-    """A probe that a node took for answered, how long its round took by that node's clock, and when it was over."""
+    """An acknowledged probe, with its duration by the probing node's clock and its end time."""
 
     node: str
     member: str
@@ -163,14 +165,14 @@ class ProbeAnswer:
 
 @dataclass(slots=True)
 class WatchRecord:
-    """What one watch was shown, by however many connections.
+    """The events that one watch received, across all its connections.
 
     Attributes:
         reader: who watches.
         prefix: of the keys that are watched.
         type_name: of the entries that are watched; empty for all.
         steps: (node, event) in order.
-        is_over: a node has ended it, or would not go on with it; nothing is said of what came then.
+        is_over: a node ended the watch or refused to resume it, so it need not match the final state.
     """
 
     reader: int
@@ -182,7 +184,7 @@ class WatchRecord:
 
 @dataclass(slots=True, kw_only=True)
 class StopRecord:
-    """An actor that somebody took out of memory.
+    """A request to stop an actor.
 
     Attributes:
         node: which node was asked.
@@ -200,7 +202,7 @@ class StopRecord:
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What a node had applied when it started on a backup, before it heard of others, and when that was begun."""
+    """The events that a node had applied right after starting from a backup, and when that backup began."""
 
     node: str
     begun_ns: int
@@ -213,13 +215,13 @@ class History:
 
     Attributes:
         calls: in order of their start.
-        wipes: (node, time) of each loss of a disk: what was acknowledged there before is promised no longer.
-        still_lost: (node, time) of each disk that was lost before, and not made up for, when another one was.
+        wipes: (node, time) of each disk loss, which voids the guarantee for updates that only that disk held.
+        still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
         held_up: (node, from, to) of each time that a process was stopped, slowed down, or waited for its disk.
         identities: how many replica ids were made.
         updates: how often an update was applied.
-        conclusions: of all nodes about members, in their order.
-        answers: to probes, as far as nodes took them for answered.
+        conclusions: the membership changes of all nodes, in order.
+        answers: the acknowledged probes.
         runs: from when to when the processes of each node ran; None as an end for those that still do.
         ended_ns: when the final states were taken.
         clocks_erred: a wall clock was wrong for a while.
@@ -254,19 +256,18 @@ class History:
         self.runs[node][-1] = self.runs[node][-1][0], now_ns
 
     def promised(self, call: Call) -> bool:
-        """Whether the mesh owes this update to its client.
+        """Whether this update is guaranteed to survive.
 
-        The rule. The client was told that it is done, and since it asked either
+        That is so if it was acknowledged and, since the call started, either
 
-        - the node where the update was applied has not lost its disk (every level has it there, synced, before it
-          answers), or
-        - fewer nodes have lost their disks than the level had it on: one of those that confirmed it is left.
+        - the node that applied it has not lost its disk (every level syncs there before replying), or
+        - fewer nodes have lost their disks than its level required, so a confirming node remains.
 
-        A disk counts as lost when it is replaced, found damaged, or put back to an earlier copy, and when its node left
-        for good. Crashes, cuts, clocks and slow disks lose nothing, whatever the level.
+        A disk counts as lost if it is replaced, found damaged or restored from a backup, or if its node left
+        permanently. Crashes, partitions, wrong clocks and slow disks lose nothing at any level.
 
-        An update that does not wait for the disk (modes `interval` and `none`) may be lost when all nodes that have it
-        crash before one of them has written it; see `Call.may_be_lost`.
+        An update that does not wait for the disk (modes `interval` and `none`) may be lost if all nodes that have it
+        crash before any has written it; see `Call.may_be_lost`.
         """
         if call.outcome is not Outcome.OK or call.may_be_lost:
             return False
@@ -274,14 +275,14 @@ class History:
         return (call.ran_on or call.node) not in lost or len(lost) < call.needed
 
     def may_repeat(self, call: Call) -> bool:
-        """Whether a call may have been done twice although it had an operation id.
+        """Whether a call may have been applied twice despite its operation id.
 
-        Its node lost its disk in between, with what it knew of the id, or its clock jumped, and the id was over.
+        That is possible if its node lost its disk and the id with it, or if a clock jump expired the id.
         """
         return self.clocks_jumped or self.wipes_between(call.node, call.invoked_ns, self.ended_ns)
 
     def crashed(self, holders: Sequence[Applied], durability: Callable[[EntryKey], int], *, now_ns: int) -> None:
-        """Notes what a crash may have cost: updates that no running node has, and no disk yet had to have.
+        """Marks the updates that a crash may have lost: no running node has them, and their sync was not yet due.
 
         Args:
             holders: what is applied at each node that still runs.
@@ -298,11 +299,11 @@ class History:
                 call.may_be_lost = not any(holds(applied, call.event) for applied in holders)
 
     def all_held_up_ns(self, start_ns: int, end_ns: int) -> int:
-        """How long nodes were held up between two instants, overlaps counted as often as there are any."""
+        """Returns the sum of all nodes' stall times in an interval. Overlapping stalls each count."""
         return sum(max(0, min(end_ns, last) - max(start_ns, first)) for _, first, last in self.held_up)
 
     def held_up_ns(self, node: str, start_ns: int, end_ns: int) -> int:
-        """How long a node was held up between two instants, overlaps counted twice."""
+        """Returns a node's stall time in an interval. Overlapping stalls each count."""
         return sum(
             max(0, min(end_ns, last) - max(start_ns, first)) for name, first, last in self.held_up if name == node
         )

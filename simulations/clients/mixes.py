@@ -1,4 +1,4 @@
-"""Operation mixes: one drawing function for each data type, over few elements and keys, so that calls meet.
+"""Operation mixes: one generator for each data type, over few elements and keys so that calls conflict.
 
 Elements that Python takes for equal (`1`, `True`, `1.0`) are among them. Each value of a register is written by one
 call only, so a value that nobody wrote, or an overwritten one, is recognised.
@@ -19,7 +19,7 @@ REMOVALS: Final = 0.4
 RESETS: Final = 0.03
 
 LOOKALIKES: Final[tuple[PlainValue, ...]] = (1, True, 1.0, "1")
-"""Four elements; Python takes three of them for one."""
+"""Four distinct elements, three of which are equal in Python."""
 
 MAP_KEYS: Final = ("k", "l", "m")
 NOBODY: Final = bytes(16).hex()
@@ -28,7 +28,7 @@ NOBODY: Final = bytes(16).hex()
 
 @dataclass(slots=True)
 class Drawing:
-    """What a draw may use.
+    """The inputs of an operation generator.
 
     Attributes:
         rng: of the client.
@@ -56,7 +56,7 @@ class Drawing:
         return element + "." * self.padding if self.padding and isinstance(element, str) else element
 
     def is_reset(self) -> bool:
-        """Whether the rare operation that forgets everything is due."""
+        """Randomly decides whether to generate the rare reset operation."""
         return self.rng.random() < RESETS
 
 
@@ -160,7 +160,7 @@ def _written(draw: Drawing) -> Operation:
 
 
 def _typed(draw: Drawing) -> Operation:
-    """An editor that nobody has seen before types its first words, or a node writes the document anew."""
+    """Generates the first text of a new editor, or a rewrite of the document."""
     if draw.rng.random() < 0.1:
         return Operation("rewrite")
     client = draw.rng.getrandbits(53)
@@ -219,5 +219,8 @@ BATCHED: Final = frozenset(
         "PNCounterMap",
     }
 )
-"""Types of which a call may hold several operations. In the others an addition may have no effect, as enabling a flag
-that is on; which of several operations of one event had none is not known, and such a one must not count as a deed."""
+"""Types for which a call may hold several operations.
+
+In other types an operation may be a no-op, such as enabling an enabled flag. A no-op must not count as a deed, and an
+event does not reveal which of its operations were no-ops.
+"""

@@ -29,7 +29,7 @@ class Nodes(Protocol):
 
 
 def actors_to_stop(plan: RunPlan) -> list[ActorAddress]:
-    """All actors of a run, but those with timers, which would rest until their next call."""
+    """Returns a run's actors, except those with timers, which would stop firing until their next call."""
     names = actors_of(plan.workload) | state_actors(plan.state)
     actors = [ActorAddress(SYSTEM, name) for name in names]
     if plan.actors is not None:
@@ -40,10 +40,10 @@ def actors_to_stop(plan: RunPlan) -> list[ActorAddress]:
 
 
 class Stopper:
-    """Stops one actor after the other, at any node, and does not wait for the answer.
+    """Stops random actors at random nodes without waiting for the replies.
 
     Args:
-        actors: whom.
+        actors: the actors to choose from.
         pause_ns_mean: mean pause between two stops.
     """
 

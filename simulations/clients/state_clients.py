@@ -50,7 +50,7 @@ AGAIN_NS_MAX: Final = 3 * SECOND_NS
 # Short, so that an outcome is often unknown.
 ONCE_TIMEOUT_NS_MIN: Final = 20 * MILLISECOND_NS
 ONCE_TIMEOUT_NS_MAX: Final = 3 * SECOND_NS
-# An expiring set in which anything lives long never expires, so that is for one of them.
+# Probability of a long TTL. One long TTL keeps a whole set alive, so only one set gets them.
 LIVES_LONG: Final = 0.3
 FADING_KEYS: Final = 8
 
@@ -137,7 +137,7 @@ class StateClient(ThinkingClient):
             if is_sure(call.key) and call.token:
                 self._last = call
         elif call.operation_id and (self._is_unsure or call.outcome is Outcome.UNKNOWN):
-            # An attempt that certainly did nothing says nothing of those before it.
+            # A definite failure of this attempt says nothing about earlier attempts.
             self._is_unsure = True
             call.outcome = Outcome.UNKNOWN
             if call.attempts < ATTEMPTS_MAX:

@@ -1,4 +1,4 @@
-"""Clients that have one call at a time: each thinks, calls, and thinks again when it has its answer."""
+"""Closed-loop clients: each waits for a think time, makes one call, and waits for its reply."""
 
 import random
 from collections.abc import Sequence
@@ -12,26 +12,26 @@ class Habits(Protocol):
 
     @property
     def think_ns_mean(self) -> int:
-        """Between an answer and the next call."""
+        """Mean time between a reply and the next call."""
 
     @property
     def stickiness(self) -> float:
-        """The part of its calls that a client makes where it made the one before."""
+        """Probability that a call goes to the same node as the previous call."""
 
 
 class Mesh(Protocol):
-    """Whom a client may call."""
+    """The nodes that a client can call."""
 
     @property
     def names(self) -> Sequence[str]:
-        """Of all nodes, up or down."""
+        """Names of all nodes, up or down."""
 
 
 class ThinkingClient:
-    """One of them; subclasses say what it calls.
+    """Base class of closed-loop clients. Subclasses implement `_call`.
 
     Args:
-        habits: of its plan.
+        habits: think time and stickiness.
         mesh: where it calls.
         rng: decides what it does, and when.
         scheduler: has the time.
@@ -65,5 +65,5 @@ class ThinkingClient:
         self._call()
 
     def _call(self) -> None:
-        """Makes one call at `_node`; `_think` is to follow its answer."""
+        """Makes one call to `_node`, and must arrange for `_think` to run after the reply."""
         raise NotImplementedError

@@ -29,7 +29,7 @@ class WatchModel:
         self.entries: dict[EntryKey, PlainValue] = {}
 
     def take(self, event: WatchEvent) -> str:
-        """Takes the next event; what is wrong with it, or nothing."""
+        """Applies the next event. Returns what is wrong with it, or an empty string."""
         key = EntryKey(event.system, event.key, event.type_name)
         if event.kind == "snapshot":
             self.entries.clear()
@@ -85,7 +85,7 @@ class WatchModel:
         self.entries[key] = event.value
         if not is_same(before, event.old_value):
             return f"{key.key} changed from {event.old_value!r:.80} and had been shown as {before!r:.80}"
-        # An activation writes the opaque state that it found once more, under its own ballot.
+        # An activation rewrites the opaque state that it found under its own ballot.
         is_rewritten = isinstance(event.value, JsonState)
         if is_same(event.value, event.old_value) and before is not None and not is_rewritten:
             return f"{key.key} changed to what it was: {event.value!r:.80}"

@@ -1,8 +1,7 @@
-"""Readers of `State.Watch`: the SDK's own loop in a process of its own, and the edge's servicer in the node.
+"""Readers of `State.Watch`: the SDK's watch loop in a separate process, connected to the node's servicer.
 
-Between them is a memory stream with room for a few messages, as flow control leaves it. A reader takes its time. Its
-connection breaks with a message on the way, or with its node. The reader then resumes from the token of its last
-message, at the same node or at another one.
+A memory stream that holds a few messages models flow control. A reader may be slow, and its connection breaks at random
+or when its node dies. It then resumes from the token of its last message, at the same node or another.
 """
 
 import asyncio
@@ -31,10 +30,10 @@ from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
-# What gRPC and the kernel hold of a stream that nobody reads.
+# Number of unread messages that gRPC and the kernel buffer.
 UNREAD_MAX: Final = 3
 NOBODY_S: Final = 0.25
-# Whether a reader that comes back tries the node where it was.
+# Probability that a reader reconnects to the same node.
 BACK_TO_THE_SAME: Final = 0.7
 
 SELECTIONS: Final = (("", ""), ("", ""), ("", "ORSet"), (UP_PREFIX, ""))
@@ -114,7 +113,7 @@ class Connection(EdgeContext):
         raise grpc.aio.AioRpcError(self._aborted.status, grpc.aio.Metadata(), trailers, self._aborted.details)
 
     def cancel(self) -> None:
-        """The reader goes."""
+        """Cancels the watch."""
         self.node.loop.call_soon(self._cancel)
 
     def _cancel(self) -> None:
@@ -162,7 +161,7 @@ class Reader:
         self.loop.call_soon(lambda: self.loop.create_task(self._watch()))
 
     def calm(self) -> None:
-        """Reads at once, and keeps its connection, from now on; one that is away comes back."""
+        """Ends the reader's faults: it reconnects if necessary, reads promptly and keeps its connection."""
         self._is_calm = True
         self.loop.call_soon(self._calmed.set)
 
@@ -180,7 +179,7 @@ class Reader:
         return not self._is_calm and self._rng.random() < self._plan.away
 
     def unwell(self) -> list[str]:
-        """What keeps it from being well, as sentences."""
+        """Returns the reasons why the reader's view does not match its node yet."""
         node = self._mesh.nodes.get(self._node)
         if node is None or not node.is_ready or not self._model.is_complete:
             return [f"reader {self._number} has no complete snapshot"]
@@ -188,13 +187,13 @@ class Reader:
         return [f"reader {self._number} of {self._node} {text}" for text in self._model.unlike(self.selected(values))]
 
     def selected(self, values: Mapping[EntryKey, PlainValue]) -> Mapping[EntryKey, PlainValue]:
-        """Those of a node's entries that it watches."""
+        """Returns the entries of the watched type."""
         return {key: value for key, value in values.items() if self._type_name in ("", key.type_name)}
 
     # --- inside
 
     async def _watch(self) -> None:
-        """One watch after the other: a node may end one, and the next begins anew."""
+        """Watches continuously, starting a new watch whenever a node ends the current watch."""
         while True:
             record = WatchRecord(self._number, self._prefix, self._type_name)
             self._history.watches.append(record)

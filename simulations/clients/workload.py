@@ -1,7 +1,7 @@
-"""Clients of replicated state. Each has one call at a time; the history has every question and every answer.
+"""Clients of replicated state. Each makes one call at a time, and the history records every request and reply.
 
-Few keys and few elements, so that calls meet. A batch is one update of several operations, which take effect together
-or not at all. A call goes to an actor, or directly to the actor's state.
+They use few keys and elements, so that calls conflict. A batch is one atomic update with several operations. A call
+goes to an actor, or directly to the actor's state.
 """
 
 import random
@@ -23,13 +23,13 @@ COUNTER: Final = "PNCounter"
 BATCH_MAX: Final = 4
 
 UP_PREFIX: Final = "up-"
-"""Names of counters that are only ever incremented; these are read, since what a reader may see of them is known."""
+"""Key prefix of increment-only counters. Clients read these, because their valid values are easy to bound."""
 
 EXPIRING_PREFIX: Final = "expiring-"
-"""Names of sets whose updates say how long they live: for a moment, or for longer than any clock errs."""
+"""Key prefix of sets whose updates have a TTL, either very short or longer than any clock error."""
 
 EXPIRING_KEYS: Final = 32
-"""Many, so that some of them are never told to live long."""
+"""Large enough that some sets never get a long TTL."""
 
 TTL_SHORT_MS_MAX: Final = 3_000
 TTL_LONG_MS: Final = 100 * 86_400_000
@@ -48,7 +48,7 @@ def is_up_counter(key: EntryKey) -> bool:
 
 
 def is_expiring(key: EntryKey) -> bool:
-    """Whether an entry is a set whose updates say how long it lives."""
+    """Whether an entry is a set whose updates have a TTL."""
     return key.key.startswith(EXPIRING_PREFIX)
 
 
@@ -73,7 +73,7 @@ class Target(Protocol):
 
     @property
     def names(self) -> Sequence[str]:
-        """Of all nodes, up or down."""
+        """Names of all nodes, up or down."""
         ...
 
     def submit(self, call: Call, done: Done) -> None:

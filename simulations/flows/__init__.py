@@ -1,1 +1,4 @@
-"""Workload of workflows and channels: actors that call others, and listeners to what actors broadcast."""
+"""Workloads of workflows, topics and jobs: actors that call other actors, and subscribers to their broadcasts.
+
+Read `actors` and `checks` first for workflows, and `job_history` and `job_checks` for jobs.
+"""

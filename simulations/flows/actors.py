@@ -35,7 +35,7 @@ def fan(index: int) -> ActorAddress:
 
 
 def piped(number: int) -> int:
-    """What the clerk answers, so that it can be told from what it was asked."""
+    """Returns the clerk's result for a number, which always differs from the argument."""
     return -number - 1
 
 

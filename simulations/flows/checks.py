@@ -1,8 +1,7 @@
-"""Checkers of workflows and channels: pure functions of the recorded errands, the history and the final states.
+"""Checkers of workflows and topics: pure functions of the recorded errands, the history and the final states.
 
-Each returns sentences about broken promises, none when the promise was kept. Effects and messages are delivered at
-most once, so a missing one breaks no promise. Two cases are stricter: a client that listens at the node where the
-message was sent, and the broadcasts after the heal.
+Each returns one message for each violation. Effects and messages are delivered at most once, so a loss is a violation
+in only two cases: a client subscribed at the publishing node, and the broadcasts after the heal.
 """
 
 from collections import Counter
@@ -24,12 +23,12 @@ ORDER: Final = {Part.EFFECT: 0, Part.HEAR: 1, Part.FINISH: 2, Part.AGAIN: 2}
 
 
 def in_order(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """What one turn asks of one actor is done in the specified order, effects as they were asked for."""
+    """One turn's requests to one actor run in the specified order, with effects in the order of request."""
     del history, finals
     failures = []
     for errand, first, rest in book.begun():
         ran = [step for step in rest if step.actor == RUNNER.name]
-        # An actor that moves meanwhile has calls on their way to both nodes.
+        # If the actor moves meanwhile, calls are in flight to both nodes and have no order.
         specified = sorted(ran, key=lambda step: (ORDER[step.part], step.index))
         if len({step.node for step in ran}) == 1 and ran != specified:
             shown = ", ".join(_shown(step) for step in ran)
@@ -38,7 +37,7 @@ def in_order(book: FlowHistory, history: History, finals: Finals) -> list[str]:
 
 
 def done_once(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """Whoever is asked, or told, is so once. A circle ends after so many hops as are allowed."""
+    """Each effect and message is delivered at most once, and a forwarding loop ends at the hop limit."""
     del history, finals
     failures = []
     for number, steps in book.steps_of().items():
@@ -49,7 +48,7 @@ def done_once(book: FlowHistory, history: History, finals: Finals) -> list[str]:
 
 
 def only_of_what_happened(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """A turn that failed asks for nothing; and what was refused as not applied has left nothing behind."""
+    """A failed turn has no effects, and a call that was refused as not applied leaves no trace."""
     del history
     failures = []
     for errand, _, rest in book.begun():
@@ -67,7 +66,7 @@ def only_of_what_happened(book: FlowHistory, history: History, finals: Finals) -
 
 
 def behind_the_commit(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """What a turn asks for begins when a crash can't take back any more what the turn has done."""
+    """A turn's effects start only after the turn is durable."""
     return [
         f"{_shown(rest[0])} ran for errand {errand.number}, which {first.node} has forgotten: it is not on {node}"
         for errand, first, rest in book.begun()
@@ -78,7 +77,7 @@ def behind_the_commit(book: FlowHistory, history: History, finals: Finals) -> li
 
 
 def answered_by_the_last(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """The caller gets the answer of the last actor, which got what the first one answered (pipe) or got (forward)."""
+    """The caller gets the last actor's result, whose input was the first actor's result (pipe) or input (forward)."""
     del history, finals
     return [
         f"errand {errand.number} ({errand.way}) was answered {errand.answer!r}, {_expected(errand)!r} expected"
@@ -88,7 +87,7 @@ def answered_by_the_last(book: FlowHistory, history: History, finals: Finals) ->
 
 
 def heard_as_sent(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """A client that listens hears each message once, only what was broadcast, and those of one node in their order."""
+    """A subscribed client receives only published messages, each at most once, and in order for each node."""
     del history, finals
     begun = {errand.number: first for errand, first, _ in book.begun() if errand.is_told and not errand.fails}
     failures = []
@@ -108,7 +107,7 @@ def heard_as_sent(book: FlowHistory, history: History, finals: Finals) -> list[s
 
 
 def heard_at_home(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """A client hears all that is broadcast at its own node from the initial metadata on: nothing is between them."""
+    """A client receives every broadcast of its own node, from the moment that it gets the initial metadata."""
     del history, finals
     return [
         f"{_ear(session)} has not heard errand {errand.number}, which was broadcast there"
@@ -131,7 +130,7 @@ CHECKERS: Final[tuple[Checker, ...]] = (
 
 
 def check_flows(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """All of them, at most a few sentences of each."""
+    """Runs all checkers and returns the first few violations of each."""
     return [f"{checker.__name__}: {text}" for checker in CHECKERS for text in checker(book, history, finals)[:5]]
 
 
@@ -146,7 +145,7 @@ def _expected(errand: Errand) -> object:
 
 
 def _listened(session: Subscription, first: Step, errand: Errand) -> bool:
-    """Whether a client listened at the node of an errand all the while, and a moment longer for the message to come."""
+    """Whether a client was subscribed at the errand's node from the errand's first turn until its reply."""
     if session.node != first.node or session.opened_ns is None or session.opened_ns > first.at_ns:
         return False
     return session.closed_ns is None or session.closed_ns > errand.completed_ns

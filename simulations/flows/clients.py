@@ -14,10 +14,10 @@ from simulations.world.scheduler import MILLISECOND_NS, Scheduler
 
 JOINS: Final = 0.15
 TOLD: Final = 0.6
-# A roll is called at so many nodes; the others would say the same.
+# The most nodes that broadcast after the heal. More would add nothing.
 CALLED_MAX: Final = 3
 LOOK_NS: Final = 50 * MILLISECOND_NS
-# A message that was lost is not sent again, so another one is.
+# A lost message is not redelivered, so a new message is sent after this time.
 AGAIN_NS: Final = 500 * MILLISECOND_NS
 
 
@@ -64,7 +64,7 @@ class ErrandClient(ThinkingClient):
 
 
 class ListenerCheck:
-    """After the heal a few nodes broadcast, one after the other, and everybody who listens must hear each of them."""
+    """After the heal, a few nodes broadcast in turn, and every subscriber must receive each broadcast."""
 
     def __init__(
         self, mesh: Nodes, *, scheduler: Scheduler, endpoint: ErrandEndpoint, book: FlowHistory, history: History
@@ -83,7 +83,7 @@ class ListenerCheck:
         self._look()
 
     def missing(self) -> list[str]:
-        """Who has not been heard by everybody, as a sentence."""
+        """Returns a message that names the nodes whose broadcast has not reached every subscriber."""
         waiting = [name for name in self._called() if name not in self._heard]
         deaf = [] if self._errand is None else list(self._deaf(self._errand))
         return [f"broadcasts from {waiting} were not heard yet, by {deaf}"] if waiting else []
@@ -92,7 +92,7 @@ class ListenerCheck:
         return [name for name, node in self._mesh.nodes.items() if node.is_ready][-CALLED_MAX:]
 
     def _look(self) -> None:
-        if (joined := self.joined()) != self._joined:  # a node is back that knew of an instance alone
+        if (joined := self.joined()) != self._joined:  # a node is back that alone knew of an instance
             self._joined = joined
             self._heard.clear()
         errand = self._errand
@@ -112,7 +112,7 @@ class ListenerCheck:
         return errand
 
     def _deaf(self, errand: Errand) -> Iterator[str]:
-        """Those who listen and have not heard it."""
+        """Yields the subscribers that have not received the errand's broadcast."""
         heard = {step.actor for step in reversed(self._book.steps) if step.errand == errand.number}
         yield from (name for name in (RUNNER.name, PAGE.name, *self.joined()) if name not in heard)
         for session in self._book.sessions:
@@ -120,9 +120,9 @@ class ListenerCheck:
                 yield f"ear {session.ear}"
 
     def joined(self) -> list[str]:
-        """The instances that listen: somebody was told that their first call is done, and its node has its disk yet.
+        """Returns the subscribed instances: their first call was acknowledged, and its node is up and has its disk.
 
-        While that node is down nobody else may know of them.
+        While that node is down, no other node may know of them.
         """
         errands, now_ns = self._book.errands, self._scheduler.now_ns
         joins = (step for step in self._book.steps if step.part is Part.JOIN)

@@ -35,12 +35,12 @@ class ErrandEndpoint:
         self._mesh = mesh
         self._scheduler = scheduler
         self._trace = trace
-        # The calls of each run of a node, made at the first one.
+        # The pending calls of each node process, created at its first call.
         self._pending: dict[str, tuple[SimulatedNode, PendingCalls]] = {}
         self._open: dict[int, tuple[SimulatedNode, Errand, Answered]] = {}
 
     def submit(self, errand: Errand, done: Answered) -> None:
-        """Hands an errand to its node; `done` is called once, whatever becomes of that."""
+        """Passes an errand to its node. `done` is called exactly once, even if the node dies."""
         self._trace.note("errand", errand.node, errand.number, errand.actor.name, errand.way)
         node = self._mesh.nodes.get(errand.node)
         if node is None:
@@ -83,5 +83,5 @@ class ErrandEndpoint:
             return
         errand.outcome, errand.reason, errand.completed_ns = outcome, reason, self._scheduler.now_ns
         self._trace.note("errand_ended", errand.node, errand.number, outcome, reason)
-        # In the client's own time, not within this node's.
+        # Run the client's callback outside this node's loop.
         self._scheduler.after(0, partial(entry[2], errand))

@@ -14,10 +14,10 @@ from simulations.clients.history import Outcome
 class Way(enum.StrEnum):
     """Where an errand goes from its first actor."""
 
-    NONE = "none"  # its own answer is the answer
-    PIPE = "pipe"  # the next actor gets its answer
-    FORWARD = "forward"  # the next actor gets what it was asked
-    RING = "ring"  # the next actor forwards to itself, for ever
+    NONE = "none"  # the first actor's result is the reply
+    PIPE = "pipe"  # the next actor gets the first actor's result
+    FORWARD = "forward"  # the next actor gets the original argument
+    RING = "ring"  # the next actor keeps forwarding to itself
 
 
 class Part(enum.StrEnum):
@@ -91,7 +91,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """A message that a client heard: the number in it, who sent it, how many were left out before it."""
+    """A message that a client received: its errand number, its publisher, and how many were dropped before it."""
 
     errand: int
     publisher: str
@@ -143,7 +143,7 @@ class FlowHistory:
         return found
 
     def begun(self) -> Iterator[tuple[Errand, Step, list[Step]]]:
-        """The errands whose first handler ran, that run, and what ran for them behind it."""
+        """Yields each errand whose first handler ran, with that step and the later steps."""
         steps_of = self.steps_of()
         for errand in self.errands:
             first, *rest = steps_of.get(errand.number, (None,))

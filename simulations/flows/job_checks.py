@@ -9,7 +9,7 @@ from simulations.flows.job_history import ATTEMPTS, CANCELLED, Order
 from simulations.world.scheduler import SECOND_NS
 
 NOTICE_NS: Final = 5 * SECOND_NS
-"""How long news may take to reach a handler: a commit, a way through the network, and a moment of its host."""
+"""How long a change may take to reach a handler: a commit, a network hop and the host's processing."""
 
 
 def one_outcome(order: Order) -> Iterator[str]:

@@ -9,7 +9,7 @@ from simulations.clients.workload import SYSTEM
 OVEN: Final = ActorAddress(SYSTEM, "oven")
 BAKE: Final = "bake"
 ATTEMPTS: Final = 3
-"""Of the action's retry policy."""
+"""The number of attempts in the action's retry policy."""
 
 CANCELLED: Final = "cancelled"
 

@@ -1,1 +1,1 @@
-"""Whole shards on their way: many short histories on bare replicas, with breaks at each chunk and lost entries."""
+"""Shard transfers: many short histories on bare replicas, with interrupted transfers and lost entries."""

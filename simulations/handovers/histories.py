@@ -1,10 +1,11 @@
-"""Histories of bare replicas that hand over shards, with many entries in each bucket and few in each chunk.
+"""Histories of shard transfers between bare replicas, with many entries per bucket and few per chunk.
 
-Runs of whole nodes have some keys, each in a bucket of its own, so that no chunk ends within a bucket. Here 36 keys
-share six buckets. Each step is drawn: an update, a message that arrives, a link that breaks or comes back, a node that
-joins or crashes, an index that forgets. In half of the histories a node loses an entry from its memory, as no event
-does: from then on nobody writes that one, and nothing is forgotten that another node lacks. In the end all is mended.
-Every element that was added is on every node then, and no removed one; and no audit has found a loss that is none.
+Runs of whole nodes have so few keys that no chunk ends within a bucket. Here 36 keys share six buckets. Each step is
+random: an update, a message delivery, a link that breaks or recovers, a join, a crash or an index trim. In half of the
+histories a node silently loses an entry from memory; after that the entry is not written and no index is trimmed.
+
+At the end all links are restored. Every node must then hold exactly the elements that were added and not removed, and
+no audit may have reported a false loss.
 """
 
 import random
@@ -31,7 +32,7 @@ TYPE: Final = "ORSet"
 BUCKETS: Final = 6
 KEYS_PER_BUCKET: Final = 6
 STEPS: Final = 400
-# Until all are equal: an audit each two seconds finds what was lost, at one of at most three peers.
+# Time limit for convergence. An audit runs every two seconds against one of at most three peers.
 MENDED_S_MAX: Final = 240
 
 
@@ -49,7 +50,7 @@ def keys() -> tuple[str, ...]:
 
 
 class HandoverMesh:
-    """Replicas, their disks, which have all at once, and the links between them, on which messages keep their order."""
+    """Replicas with instant disks, connected by ordered links."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -78,7 +79,7 @@ class HandoverMesh:
         self._forget()
 
     def run(self) -> list[str]:
-        """One history; what is wrong with it."""
+        """Runs one random history and returns its violations."""
         steps = self._steps()
         for self.step in range(STEPS):
             self.rng.choices(list(steps), list(steps.values()))[0]()
@@ -97,7 +98,7 @@ class HandoverMesh:
         )
 
     def _steps(self) -> dict[Callable[[], None], int]:
-        """What is drawn, and how often."""
+        """Returns the random steps with their weights."""
         return {
             self._update: 8,
             self._message: 80,
@@ -124,7 +125,7 @@ class HandoverMesh:
         view = self.replicas[name].read(EntryKey(SYSTEM, key, TYPE))
         return set() if view is None else set(view.value())  # type: ignore[arg-type]
 
-    # --- what may happen
+    # --- random steps
 
     def _update(self) -> None:
         name, key = self.rng.choice(list(self.replicas)), self.rng.choice(keys())
@@ -166,7 +167,7 @@ class HandoverMesh:
             self._link(peer, name)
 
     def _crash(self) -> None:
-        """A node ends without a word, and is back at once with what its disk has."""
+        """Crashes a node and restarts it from its disk at once."""
         name = self.rng.choice(list(self.replicas))
         peers = [peer for one, peer in self._links if one == name]
         for peer in peers:
@@ -176,7 +177,7 @@ class HandoverMesh:
             self._link(name, peer)
 
     def _forget(self) -> None:
-        """An index forgets to which entries events belong, as if a limit was hit."""
+        """Trims a replica's event index, as if it had reached its limit."""
         replica = self.replicas[self.rng.choice(list(self.replicas))]
         for shard in replica._systems:
             if (
@@ -188,7 +189,7 @@ class HandoverMesh:
                 replica._repairer.trimmed(shard)
 
     def _lose(self) -> None:
-        """An entry is gone from the memory of a node, without an event; all others have it then."""
+        """Silently drops an entry from one node's memory, at a time when all other nodes have it."""
         if not self._loses or self._lost:
             return
         self._arrive()
@@ -272,5 +273,5 @@ class HandoverMesh:
 
 
 def history(seed: int) -> list[str]:
-    """Runs one; what is wrong with it."""
+    """Runs the history of a seed and returns its violations."""
     return HandoverMesh(seed).run()

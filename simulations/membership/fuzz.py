@@ -26,7 +26,7 @@ from simulations.world.scheduler import MILLISECOND_NS
 BLOCK_PACKETS: Final = 100_000
 
 MEMBERS_MAX: Final = 512
-"""A cap that mutated names fill within a block, so that what happens at the cap is tried too."""
+"""Low enough that mutated names fill the table within a block, which tests the behaviour at the cap."""
 
 MEMORY_GROWTH_BYTES_MAX: Final = 16 * 1024 * 1024
 """From the end of the first block on: the interpreter's arenas wander by a few MiB. A leak of 20 bytes a packet shows

@@ -36,7 +36,7 @@ from simulations.membership.world import Node, World
 
 MEMBERS: Final = 128
 QUIET_S: Final = 15.0
-"""Before the first anomaly: first table exchanges are over, and probing has its rhythm."""
+"""Time before the first anomaly, in which the initial table exchanges finish and probing becomes steady."""
 
 LIFEGUARD: Final = replace(LAN, suspicion_multiplier=5, suspicion_max_multiplier=6)
 SWIM: Final = replace(

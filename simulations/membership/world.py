@@ -26,12 +26,12 @@ DELAY_NS_MAX: Final = 2 * MILLISECOND_NS
 """One way, uniform: machines of one site."""
 
 STEP_NS: Final = 50_000
-"""What a step takes a member that catches up: our agent reads, handles and answers a packet in about that time."""
+"""Duration of one catch-up step. Our agent reads, handles and answers a packet in about this time."""
 
 EPHEMERAL_PORT: Final = 40_000
 
 PROBING: Final = frozenset({TimerKind.PROBE, TimerKind.PROBE_TIMEOUT, TimerKind.PROBE_DEADLINE})
-"""Timers of one activity: a round blocks as a whole. Each other timer is an activity of its own."""
+"""Timers of the probing activity, which blocks as a whole. Every other timer is its own activity."""
 
 Observer = Callable[["Node", Event], None]
 
@@ -65,7 +65,7 @@ class Node:
 
 @dataclass(slots=True)
 class Blocked:
-    """An activity that stands where it wants to send: what, and which of its timers came up since."""
+    """An activity that is blocked on sending: its held packets, and its timers that became due since."""
 
     held: deque[Outgoing]
     due: deque[tuple[TimerKey, int]] = field(default_factory=deque)
@@ -109,7 +109,7 @@ class World:
         return self._scheduler.now_ns
 
     def stream(self, *name: str | int) -> Random:
-        """A random stream of this world for whoever makes things happen in it."""
+        """Returns a named random stream for the code that drives this world."""
         return self._seeds.stream(*name)
 
     # --- members
@@ -150,7 +150,7 @@ class World:
         self._call(node, partial(command, self.now_ns))
 
     def crash(self, node: Node) -> None:
-        """Ends a member without a word."""
+        """Crashes a member."""
         node.is_up = False
 
     def pause(self, nodes: Iterable[Node], *, blocks_at_send: bool = False) -> None:
@@ -169,12 +169,12 @@ class World:
             node.wakes += 1
 
     def resume(self, nodes: Iterable[Node]) -> None:
-        """Lets members go on.
+        """Resumes paused members.
 
-        Who stood still is served at once, as by our event loop: packets first, timers after each DRAIN_MAX of them.
-        Who blocked catches up step by step, each of which takes STEP_NS: a packet that waited is read, a packet that
-        was held is sent, or an overdue timer fires. Which of the activities gets the next step is up to chance, as
-        with a scheduler of threads; a member that stops again meanwhile has not caught up.
+        A fully stopped member catches up at once, as our event loop does: packets first, and timers after every
+        DRAIN_MAX packets. A member that blocked on sending catches up in steps of STEP_NS, each of which reads a
+        packet, sends a held packet or fires an overdue timer. A random activity gets each step, as with threads. A
+        member that is paused again meanwhile has not caught up.
         """
         for node in nodes:
             if node.blocked is None:
@@ -220,7 +220,7 @@ class World:
         self._scheduler.run_until(self.now_ns + round(seconds * SECOND_NS))
 
     def at(self, seconds: float, action: Callable[[], None]) -> None:
-        """Has something happen, `seconds` from now."""
+        """Schedules an action `seconds` from now."""
         self._scheduler.after(round(seconds * SECOND_NS), action)
 
     # --- machines

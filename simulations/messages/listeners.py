@@ -44,7 +44,7 @@ BILLS: Final = "bills"
 POST: Final = "post"
 SET: Final = "ORSet"
 
-# Every so many messages is rejected by a listener, once. In order that holds up those behind it for a second.
+# Each subscriber rejects every Nth message once. With ordered delivery, that delays later messages by a second.
 REJECTED_EVERY: Final = {BILLS: 50, POST: 5}
 
 # Rejections of one message on all nodes together. Their backoffs add up to 31 s, which ends within the settle time.
@@ -52,7 +52,7 @@ REJECTIONS_MAX: Final = 5
 
 LOOK_NS: Final = 200 * MILLISECOND_NS
 
-# How long a message waits for an earlier one at least, at a node whose clock runs fast.
+# The minimum true time that a message waits for an earlier message, allowing for a fast clock.
 WAITED_NS: Final = MISSING_NS_MAX * 1_000_000 // (1_000_000 + DRIFT_PPM_MAX)
 
 
@@ -100,7 +100,7 @@ class MessageWork(Workload):
         self._rejected: Counter[tuple[str, int, str]] = Counter()
         self._rejected_in_all: Counter[tuple[str, int]] = Counter()
         self._runs: Counter[str] = Counter()
-        # Operation ids: those that a node has, and by its runs those that it had.
+        # Operation ids of the messages that each node holds, and of those that each node process has dropped.
         self._there: dict[str, set[bytes]] = {}
         self._gone: dict[tuple[str, int], set[bytes]] = {}
         self._returned: list[str] = []
@@ -146,10 +146,10 @@ class MessageWork(Workload):
         self._endpoint.submit(errand, lambda _: None)
 
     def take(self, actor: str, number: int, node: str) -> None:
-        """A listener gets a message; some are rejected at first.
+        """Delivers a message to a subscriber, which rejects some messages at first.
 
         Raises:
-            HandlerFailed: it has to come again.
+            HandlerFailed: the message must be redelivered.
         """
         if number % REJECTED_EVERY[actor] == 0:
             self._rejected[actor, number, node] += 1
@@ -160,11 +160,11 @@ class MessageWork(Workload):
         self.note(actor, number, node)
 
     def note(self, actor: str, number: int, node: str) -> None:
-        """A handler ends well."""
+        """Records a successful run of a handler."""
         self.taken.append(Taken(actor, number, node, self._runs[node], self._scheduler.now_ns))
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
         for client in self._clients:
             client.start()
         self._look()
@@ -181,7 +181,7 @@ class MessageWork(Workload):
         self._scheduler.after(LOOK_NS, self._look)
 
     def stop(self) -> None:
-        """They end."""
+        """Stops the clients."""
         for client in self._clients:
             client.stop()
 
@@ -199,7 +199,7 @@ class MessageWork(Workload):
         return self._lost()[:3] if len(self._mesh.nodes) == len(self._mesh.names) else []
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns the violated guarantees."""
         failures = [
             f"kept messages: {text}" for text in (*self._lost()[:5], *self._disordered()[:5], *self._returned[:5])
         ]
@@ -211,11 +211,11 @@ class MessageWork(Workload):
         return failures
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         return {"message.published": len(self._errands), "message.taken": len(self.taken)}
 
     def _published(self) -> set[int]:
-        """The messages whose turn counts, in no order."""
+        """Returns the messages whose publishing turn took effect."""
         return set().union(*(_numbers(node, DESK.name) for node in self._mesh.nodes.values() if node.is_ready))
 
     def _lost(self) -> list[str]:

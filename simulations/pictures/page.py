@@ -54,6 +54,6 @@ def page_of(picture: Picture, window: Window) -> str:
         ],
         "moments": [[each.at_ns, each.kind, each.node, each.text] for each in picture.moments],
     }
-    # Whatever a run wrote, it must not end the script element.
+    # Escape the data so that it cannot close the script element.
     text = json.dumps(data, separators=(",", ":")).replace("</", "<\\/").replace("<!--", "<\\!--")
     return TEMPLATE.read_text(encoding="utf-8").replace("/*DATA*/null", text, 1)

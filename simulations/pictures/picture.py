@@ -208,7 +208,7 @@ def _arrows(lines: Iterable[Line]) -> Iterable[Arrow]:
             last[key] = line["t"]
             continue
         waiting = under_way[key]
-        # A copy that the network made has the send of the first.
+        # A duplicated packet uses the send time of the original.
         sent_ns: int = waiting.popleft()["t"] if waiting else last.setdefault(key, line["t"])
         yield _arrow(layer, line, sent_ns, line["t"])
     for (layer, *_), waiting in under_way.items():

@@ -54,7 +54,7 @@ class _Canvas:
         self._picture = picture
         self._window = window
         shown = min(FAILURES_SHOWN, len(picture.header.failures))
-        # By height: where the last text of a broken call ends.
+        # For each y position, where the last label of a broken call ends.
         self._red_until: dict[float, float] = {}
         self._top = 62 + ROW * shown + ROW * MOMENT_ROWS
         self._bottom = self._top + LANE * len(picture.nodes)
@@ -171,8 +171,8 @@ class _Canvas:
         width = max(3.0, min(WIDTH - RIGHT, self._x(operation.end_ns)) - begin)
         is_broken = operation.mark == "broken"
         label = f"#{operation.number} {operation.text} -> {operation.outcome}"
-        # A broken one is written out beside its bar, unless another one is there; others as far as their bar is long,
-        # unless they lie on others. All say it when one points at them.
+        # A broken call is labelled beside its bar, unless another label is there. Other labels are cut to the bar's
+        # length, and omitted if bars overlap. Every call has a tooltip.
         room = 60 if is_broken else int(width / 5.5)
         row = next((row for row, until in enumerate(free) if until <= begin), CALL_ROWS - 1)
         y = self._lanes[operation.node] + 18 + row * (CALL_HEIGHT + 5)
@@ -210,7 +210,7 @@ class _Canvas:
             yield f'<circle cx="{x:.1f}" cy="{lane}" r="2.5" fill="#1f4e79">{title}</circle>'
             return
         colour = {"heal": "#2e8b57"}.get(moment.kind, "#aa0000")
-        # Where there is no room, only the line is there, which says it when one points at it.
+        # If the label does not fit, draw only the line and its tooltip.
         row = next((row for row, free in enumerate(until) if free <= x), None)
         text = f"{moment.text} {moment.node}".strip()[:60]
         y = self._top - 8 - ROW * (row or 0)

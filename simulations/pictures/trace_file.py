@@ -54,7 +54,7 @@ _FIELDS: Final[dict[str, tuple[str, ...]]] = {
     "failed": ("what",),
 }
 _NAMED: Final = re.compile(r"\b(?:call|read) (\d+)\b")
-# Behind the type of a packet with a checksum: its four bytes.
+# Length of a checksummed packet's header: the type byte and a four-byte CRC.
 _CRC_BYTES: Final = 5
 
 
@@ -124,7 +124,7 @@ class TraceRecorder:
 
 
 class _Window:
-    """The newest notes; from the focus on, half of the room is for what follows."""
+    """Keeps the newest notes. After `focus`, half of the capacity is reserved for the notes that follow."""
 
     __slots__ = ("_after", "_before", "_most", "left_out")
 

@@ -8,10 +8,10 @@ from simulations.pictures.picture import Arrow, Picture
 from simulations.world.scheduler import SECOND_NS
 
 BEFORE: Final = 0.25
-"""Part of the width that lies before what the picture is about."""
+"""Share of the window that precedes the call or instant of interest."""
 
 ARROWS_MAX: Final = 1_500
-"""More cover each other."""
+"""More arrows than this would hide each other."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Planted bugs of placement, hand-over and calls for later, which the checkers of actors must catch."""
+"""Planted bugs of placement, takeover and delayed calls, which the checkers of actors must catch."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -25,7 +25,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_without_asking_a_majority(patch: Patch) -> None:
-    """A new owner reads at a majority before its first turn, and one that stood still again: its copy may be behind."""
+    """A new or resumed owner does a quorum read before its first turn, because its copy may be stale."""
 
     def load(self: StateAccess, activation: Activation, *, now_ns: int) -> bool:
         activation.claim.confirm(now_ns + 3_600 * SECOND_NS)
@@ -56,7 +56,7 @@ def acknowledge_a_majority_with_one_disk(patch: Patch) -> None:
 
 
 def hand_over_without_draining(patch: Patch) -> None:
-    """An activation that moves ends its turns in flight first: they have run."""
+    """An activation that moves first finishes its turns in flight, because their handlers have already run."""
 
     def move(self: Lifecycle, activation: Activation, now_ns: int) -> None:
         turns = [*activation.in_flight, *activation.mailbox]
@@ -75,7 +75,7 @@ def leave_later_calls_to_their_owner(patch: Patch) -> None:
 
 
 def keep_one_loser(patch: Patch) -> None:
-    """Every value that lost is put aside under a name of its own."""
+    """Every losing sibling is saved under its own key."""
 
     def set_aside(stamp: str, loser: OpaqueState) -> Operation:
         del stamp
@@ -102,12 +102,12 @@ def send_again_what_was_sent(patch: Patch) -> None:
 
 
 def let_timers_die_with_their_node(patch: Patch) -> None:
-    """Who becomes the owner of an actor with timers begins with them."""
+    """The new owner of an actor starts the actor's timers."""
     patch.setattr(TimerRegistry, "owners_changed", lambda self: None)
 
 
 def busy(plan: RunPlan, **changes: Any) -> RunPlan:
-    """A run with clients of actors that hardly pause, and these changes of what they do."""
+    """Returns a plan with busy actor clients and these changes to their parameters."""
     actors = ActorPlan(
         clients=4,
         think_ns_mean=50 * MILLISECOND_NS,
@@ -122,7 +122,7 @@ def busy(plan: RunPlan, **changes: Any) -> RunPlan:
 
 
 def mesh_is_split(plan: RunPlan) -> RunPlan:
-    """Cuts that last until both sides take each other for dead, and clients on both that stay at their nodes."""
+    """Partitions that last until each side declares the other dead, with clients on both sides."""
     faults = FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS)
     plan = replace(plan, faults=faults, hostile=None, stays_down=False)
     return busy(plan, later=0.0, handler_ns_max=MILLISECOND_NS, stickiness=1.0, clients=8)
@@ -135,13 +135,13 @@ def owners_change(plan: RunPlan) -> RunPlan:
 
 
 def an_owner_is_lost(plan: RunPlan) -> RunPlan:
-    """One node goes for good, and hardly without a timer among so many."""
+    """One node goes down permanently. There are enough timers that it almost certainly owns one."""
     faults = replace(plan.faults, crashes=0, joins=0)
     return busy(replace(plan, faults=faults, stays_down=True), later=0.0, ledgers=8)
 
 
 def mesh_is_cut(plan: RunPlan) -> RunPlan:
-    """Cuts all the time, and actors that are served on both sides."""
+    """Frequent partitions, with actors that are served on both sides."""
     faults = replace(plan.faults, partitions=8, partition_ns_max=3 * SECOND_NS, crashes=0, joins=0)
     return busy(replace(plan, faults=faults), later=0.0)
 

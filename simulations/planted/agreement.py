@@ -1,7 +1,7 @@
-"""Planted bugs of agreement: rules of the models in `tests/property`, and that of reads, left out of the cores.
+"""Planted bugs of consensus: each disables a rule of the models in `tests/property`, or the rule for reads.
 
-The rule `promise` is left out in `planted.blackbox`; those of removals from the voter list, handovers and lost disks
-there and in `planted.state`. What the rule `upgrade` is for only the model and unit tests show.
+`planted.blackbox` covers the rule `promise`. It and `planted.state` cover voter removal, voter handoff and lost disks.
+Only the model and unit tests cover the rule `upgrade`.
 """
 
 from collections.abc import Sequence
@@ -44,7 +44,7 @@ def show_the_latest_by_the_clock(patch: Patch) -> None:
 
 
 def lose_what_was_written_before_the_agreement(patch: Patch) -> None:
-    """A plain write whose node had not heard of the agreement is made again, by agreement."""
+    """An ordinary write to a register that had become linearizable is reproposed under a ballot."""
     patch.setattr(RegisterUpdates, "_repropose", lambda self, activation, wall_ms: None)
 
 
@@ -64,7 +64,7 @@ def share_a_ballot(patch: Patch) -> None:
 
 
 def tell_what_was_only_found(patch: Patch) -> None:
-    """Rule `rewrite`: a value that an activation found is told once a majority confirmed it under its ballot."""
+    """Rule `rewrite`: a value that an activation adopted is returned only once confirmed under its own ballot."""
 
     def hold(
         self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
@@ -79,7 +79,7 @@ def tell_what_was_only_found(patch: Patch) -> None:
 
 
 def read_what_a_majority_has(patch: Patch) -> None:
-    """Rule `reads`: a read tells what a majority confirms under a ballot, not what it has."""
+    """Rule `reads`: a read returns what a majority confirms under a ballot, not merely what it holds."""
 
     def hold(
         self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
@@ -109,7 +109,7 @@ def keep_operation_ids_beside_the_value(patch: Patch) -> None:
 
 
 def deny_what_was_refused(patch: Patch) -> None:
-    """Rule `fate`: the end of a refused call is read from a value that a majority has confirmed."""
+    """Rule `fate`: an in-doubt write is resolved against a value that a majority has confirmed."""
 
     def take(self: InDoubtWrites, *, now_ns: int) -> None:
         del now_ns
@@ -133,7 +133,7 @@ def write_on_after_a_later_ballot(patch: Patch) -> None:
 
 
 def leave_nothing_of_what_was_removed(patch: Patch) -> None:
-    """Rule `removal`: a removal is a write too, or an older one that comes late is back."""
+    """Rule `removal`: a removal is a write too, because otherwise a late older write would reappear."""
 
     def write_state(replica: Replica, activation: Activation, *arguments: Any, **rest: Any) -> EventRun | None:
         if rest.get("until_ms") != GONE_MS:
@@ -149,7 +149,7 @@ def leave_nothing_of_what_was_removed(patch: Patch) -> None:
 
 
 def answer_under_any_voter_list(patch: Patch) -> None:
-    """Rule `label`: a voter answers a question that was asked under the list that it has itself, and no other."""
+    """Rule `label`: a voter answers only requests that were made under its own voter list."""
     patch.setattr(Voter, "_is_of_another_list", lambda self, peer, question: False)
 
 
@@ -167,4 +167,4 @@ PLANTED: Sequence[Planted] = (
     Planted(watch_the_latest_by_the_clock, scenario="overtaken_with_a_later_time"),
     Planted(write_on_after_a_later_ballot, scenario="written_under_an_old_ballot"),
 )
-"""All of them."""
+"""The bugs of this module."""

@@ -1,4 +1,4 @@
-"""Planted bugs that only show in answers: what the checkers of black-box clients must catch."""
+"""Planted bugs that show only in replies, which the black-box checkers must catch."""
 
 import itertools
 import random
@@ -29,7 +29,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def take_nodes_off_without_a_majority(patch: Patch) -> None:
-    """A majority agrees before a node is taken off the voter list, or both sides of a cut make one of their own."""
+    """Removing a voter needs a majority, because otherwise both sides of a partition could form a quorum."""
 
     async def remove(self: Removals, node: str) -> list[str]:
         return self.voters.remove(node)
@@ -49,7 +49,7 @@ def keep_one_token_for_all_disks(patch: Patch) -> None:
 
 
 def forget_what_is_unknown(patch: Patch) -> None:
-    """A session keeps the token of an error after which nobody knows what was done, and reads wait for that."""
+    """A session keeps the token of an error with an unknown outcome, and its reads wait for that token."""
 
     async def in_session(
         unary: Unary,
@@ -69,12 +69,12 @@ def forget_what_is_unknown(patch: Patch) -> None:
 
 
 def remove_at_the_end_of_the_old_life(patch: Patch) -> None:
-    """What has expired is removed once all voters have told that nobody prolonged it: one may have, behind a cut."""
+    """An expired entry is removed only after all voters confirm it, because a partitioned voter may extend it."""
     patch.setattr(Polls, "allow", lambda *_, **__: True)
 
 
 def let_a_new_voter_answer_for_another(patch: Patch) -> None:
-    """A poll during which the voter list grew is made again: a new voter may have answered for one that is away."""
+    """A poll is repeated if the voter list grew, because a new voter may have answered in place of a missing voter."""
 
     def on_result(self: Polls, poll: Poll, error: str | None) -> None:
         original(self, poll._replace(voters=self._quorum.voters.of(poll.system)), error)
@@ -84,7 +84,7 @@ def let_a_new_voter_answer_for_another(patch: Patch) -> None:
 
 
 def confirm_what_was_overtaken(patch: Patch) -> None:
-    """A voter confirms no write of an activation once it has promised a later one: the later value hides that write."""
+    """A voter that has promised a later activation confirms no write of an earlier activation."""
     patch.setattr(Promises, "promise", lambda self, key, ballot, **_: ballot)
     patch.setattr(Promises, "of", lambda self, key: NO_BALLOT)
 
@@ -95,35 +95,35 @@ def let_two_take_one_seat(patch: Patch) -> None:
 
 
 def forget_what_was_done_under_an_id(patch: Patch) -> None:
-    """An agreed value keeps the ids of the operations that led to it: a repeat is told that it was done."""
+    """A linearizable register keeps the ids of its operations, so that retries are deduplicated."""
     patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: False)
 
 
 def count_versions_from_what_is_left(patch: Patch) -> None:
-    """A version has the counter of its ballot in it: of a lock that was given back nothing else is left."""
+    """A version includes its ballot's counter, because nothing else remains of a released lock."""
     patch.setattr(register_updates, "version_of", lambda ballot, number: number + 1)
 
 
 def promise_an_equal_counter(patch: Patch) -> None:
-    """A voter promises a greater counter only: two nodes that outbid the same ballot would give the same token."""
+    """A voter promises only a higher counter, because otherwise two competing nodes could issue the same token."""
     patch.setattr(Ballot, "preempts", lambda self, other: self > other)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 
 def forget_promises_of_old_locks(patch: Patch) -> None:
-    """A promise outlives what it was given for, or a node whose clock is behind gives a lower token."""
+    """A promise outlives its entry, because otherwise a node with a slow clock could issue a lower token."""
     patch.setattr(Promises, "of", lambda self, key: NO_BALLOT)
     patch.setattr(Promises, "promise", lambda self, key, ballot, **_: ballot)
 
 
 def write_on_without_a_number(patch: Patch) -> None:
-    """Who has used up the numbers of a ballot takes a new one, or they run into those of the next; here after two."""
+    """A node that exhausts a ballot's numbers (here two) takes a new ballot, to avoid the next ballot's range."""
     patch.setattr(register_updates, "version_of", lambda ballot, number: ballot.counter * 2 + number)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 
 def renew_at_the_same_address(patch: Patch) -> None:
-    """A renewal that got no answer goes to the next address: a machine that is off tells nobody that it is."""
+    """An unanswered renewal goes to the next address, because a machine that is off sends no error."""
 
     async def renew(self: Lock) -> None:
         self._others = lambda: itertools.repeat(self._state)
@@ -146,7 +146,7 @@ def wait_for_a_renewal_as_long_as_the_lock_lives(patch: Patch) -> None:
 
 
 def refuse_blocks_that_come_twice(patch: Patch) -> None:
-    """An update of a text with a writer's blocks twice is read: disks keep what pycrdt 0.12 and 0.13 wrote."""
+    """Text updates with duplicated blocks are accepted, because pycrdt 0.12 and 0.13 stored such updates."""
 
     def parse(data: bytes) -> text_updates.Update:
         update = text_updates.parse(data)
@@ -157,21 +157,21 @@ def refuse_blocks_that_come_twice(patch: Patch) -> None:
     patch.setattr(text, "parse", parse)
 
 
-# --- what the plans are turned towards
+# --- focus functions
 
 
 def sessions_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Sessions that move over the nodes while cuts come and go."""
+    """Sessions that move between nodes while partitions begin and heal."""
     return with_blackbox(plan, BlackBoxPlan(promises=("session_sees_itself",)), random.Random(plan.seed))
 
 
 def touches_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Baskets that live for seconds, and are prolonged on all sides of cuts."""
+    """Baskets with a TTL of seconds, which are extended on all sides of partitions."""
     return with_blackbox(plan, BlackBoxPlan(promises=("touched_lives",)), random.Random(plan.seed))
 
 
 def actors_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Opaque actors whose nodes are cut off until others have taken over, with calls under way."""
+    """Opaque actors whose nodes are partitioned, with calls in flight, until other nodes have taken over."""
     blackbox = BlackBoxPlan(
         promises=("acknowledged_once", "one_order"), think_ns_mean=100 * MILLISECOND_NS, targets=1, later=0.0
     )
@@ -180,7 +180,7 @@ def actors_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def seats_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Seats that change hands on all sides of cuts."""
+    """Seats that change holder on all sides of partitions."""
     blackbox = BlackBoxPlan(promises=("seats_in_order",), think_ns_mean=100 * MILLISECOND_NS, targets=1)
     return with_blackbox(plan, blackbox, random.Random(plan.seed))
 
@@ -218,4 +218,4 @@ PLANTED: Sequence[Planted] = (
     Planted(wait_for_a_renewal_as_long_as_the_lock_lives, scenario="held_at_a_machine_that_vanishes"),
     Planted(write_on_without_a_number, locks_while_clocks_are_wrong, first=3),
 )
-"""All of them."""
+"""The bugs of this module."""

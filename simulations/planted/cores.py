@@ -32,7 +32,7 @@ from simulations.world.machines import Machine
 
 
 def keep_the_lesser_sum(patch: Patch) -> None:
-    """Of two sums of one replica the greater one counts: it holds what the lesser one holds."""
+    """Of two sums of one replica, the greater wins, because it includes the smaller."""
 
     def absorb(self: PNCounter, store: Any, context: CausalContext, delta: Any) -> Any:
         before = {dot >> DOT_BITS: pair for dot, pair in store.items()}
@@ -60,7 +60,7 @@ def remove_without_a_context(patch: Patch) -> None:
 
 
 def guess_the_model_of_a_push(patch: Patch) -> None:
-    """A push that is described by one that did not arrive is lost, and not restored from another."""
+    """A push whose reference push did not arrive is dropped, and never decoded against another reference."""
 
     def restored(self: Incoming, payload: bytes) -> Any:
         if payload[-4:] not in self._references and self._references:
@@ -72,7 +72,7 @@ def guess_the_model_of_a_push(patch: Patch) -> None:
 
 
 def keep_what_was_removed_before_a_handover(patch: Patch) -> None:
-    """What comes between the comparison with another replica and the end of a handover may have been removed there."""
+    """An update that arrives between the comparison and the end of a shard transfer may be removed at the sender."""
     patch.setattr(Shard, "_remove_late", lambda self, late, present: [])
 
 
@@ -85,7 +85,7 @@ def leave_the_last_word_to_an_earlier_run(patch: Patch) -> None:
 
 
 def accept_life_at_the_same_incarnation(patch: Patch) -> None:
-    """Doubt wins at the same incarnation: only the member itself, with a higher one, ends it."""
+    """A suspicion wins at the same incarnation. Only the member can refute it, with a higher incarnation."""
 
     def on_alive(self: Rules, claim: Alive, source: Any) -> None:
         known = self._members.get(claim.node)
@@ -101,7 +101,7 @@ def accept_life_at_the_same_incarnation(patch: Patch) -> None:
 
 
 def let_refuted_suspicions_end(patch: Patch) -> None:
-    """A timer of what is over does nothing."""
+    """A stale timer does nothing."""
 
     def cancel(self: Timers[Any], key: Any) -> None:
         if not isinstance(key, tuple) or key[0] is not TimerKind.SUSPICION:
@@ -133,7 +133,7 @@ def take_late_acks(patch: Patch) -> None:
 
 
 def drop_calls_at_a_full_mailbox(patch: Patch) -> None:
-    """A call that is refused is told so."""
+    """The caller of a refused call gets an error."""
 
     def fail(self: Replies, turn: Any, code: ErrorCode, outcome: Any, message: str) -> None:
         if code is ErrorCode.MAILBOX_FULL:

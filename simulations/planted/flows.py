@@ -1,4 +1,4 @@
-"""Planted bugs of workflows and channels, which the checkers of workflows must catch."""
+"""Planted bugs of workflows and topics, which the checkers of workflows must catch."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -18,7 +18,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_flows_before_the_commit(patch: Patch) -> None:
-    """What a turn asks for begins when a crash can't take the turn back any more."""
+    """A turn's effects start only after the turn is durable."""
 
     def hold(self: Replies, turn: Turn, type_url: str, payload: bytes) -> None:
         if turn.workflow is None:
@@ -45,7 +45,7 @@ def broadcast_before_the_effects(patch: Patch) -> None:
 
 
 def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
-    """The first actor's turn has had its effect whatever becomes of the route: its caller can't be told otherwise."""
+    """If a later step of a route fails, the first turn has still taken effect and is not reported as not applied."""
 
     def settle(self: WorkflowRunner) -> None:
         out = self._caller.out
@@ -72,7 +72,7 @@ def forget_how_far_a_route_has_come(patch: Patch) -> None:
 
 
 def forget_all_listeners_when_one_goes(patch: Patch) -> None:
-    """Who listens goes on to, whoever else goes."""
+    """A subscription continues when another subscriber leaves."""
 
     def remove(self: Subscribers, subscriber: CallerId) -> bool:
         topic = self._topic_of.get(subscriber)
@@ -85,7 +85,7 @@ def forget_all_listeners_when_one_goes(patch: Patch) -> None:
 
 
 def publish_to_clients_of_this_node_only(patch: Patch) -> None:
-    """Who listens to a channel hears what is broadcast on whatever node."""
+    """A topic's subscribers receive the broadcasts of every node."""
 
     def nodes(self: Subscribers, topic: Topic) -> tuple[str, ...]:
         del self, topic
@@ -111,7 +111,7 @@ def errands_all_the_time(plan: RunPlan) -> RunPlan:
 
 
 def errands_and_crashes(plan: RunPlan) -> RunPlan:
-    """The same on slow disks, and nodes that crash within a moment of a write."""
+    """Busy clients and slow disks, with nodes that crash just after a write."""
     plan = errands_all_the_time(plan)
     faults = replace(plan.faults, crashes=20, down_ns_max=SECOND_NS, disk_losses=0.0)
     disk = replace(plan.disk, slow=0.2, slow_ns_max=2 * SECOND_NS)
@@ -119,7 +119,7 @@ def errands_and_crashes(plan: RunPlan) -> RunPlan:
 
 
 def errands_to_full_mailboxes(plan: RunPlan) -> RunPlan:
-    """The same, and an actor takes one call at a time."""
+    """Busy clients, with actors that take one call at a time."""
     return replace(errands_all_the_time(plan), mailbox_max=1, window_max=1)
 
 
@@ -132,4 +132,4 @@ PLANTED: Sequence[Planted] = (
     Planted(let_instances_be_deaf, errands_all_the_time),
     Planted(publish_to_clients_of_this_node_only, errands_all_the_time),
 )
-"""All of them."""
+"""The bugs of this module."""

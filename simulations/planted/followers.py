@@ -1,4 +1,4 @@
-"""Planted bugs of followers: the rule of `crdtmesh.runtime.state.history.offsets`, left out."""
+"""Planted bugs of projections: each disables a rule of `crdtmesh.runtime.state.history.offsets`."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -14,7 +14,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 def take_events_as_they_come(patch: Patch) -> None:
-    """The state of a follower says up to which place it has a source: earlier events are left out, later ones wait."""
+    """A projection stores its offset for each source. Earlier events are skipped, and later events wait."""
 
     def has_taken(self: StateAccess, activation: Any, turn: Any, told: Any, *, now_ns: int, wall_ms: int) -> bool:
         del self, activation, turn, told, now_ns, wall_ms
@@ -30,7 +30,7 @@ def store_offsets_under_method_names(patch: Patch) -> None:
 
 
 def carts_are_followed(plan: RunPlan) -> RunPlan:
-    """Clients that hardly pause, and some nodes that end or are cut off."""
+    """Busy clients, with some crashes and partitions."""
     faults = FaultPlan(kills=5, partitions=3, partition_ns_max=4 * SECOND_NS, disk_losses=0.0, down_ns_max=SECOND_NS)
     plan = replace(plan, faults=faults, stays_down=False, hostile=None, mailbox_max=1_024)
     return busy(plan, later=0.0, turns_waiting=0.0, clients=8, follows=True)

@@ -13,12 +13,12 @@ from simulations.planted.replication import Planted
 
 
 def join_as_a_mesh_of_several(patch: Patch) -> None:
-    """Rule `apart`: a node that was alone gives way before it has a link with others."""
+    """Rule `apart`: a single-node mesh yields before it links with other nodes."""
     patch.setattr(BootstrapStatus, "yields_to", lambda self, other: False)
 
 
 def have_several_give_way_to_one(patch: Patch) -> None:
-    """Rule `single`: only a node that is alone on the voter list gives way."""
+    """Rule `single`: only a node that is alone on its voter list yields."""
 
     def yields_to(self: BootstrapStatus, other: BootstrapStatus) -> bool:
         return original(other, self)
@@ -28,12 +28,12 @@ def have_several_give_way_to_one(patch: Patch) -> None:
 
 
 def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
-    """Rule `lower`: what a node agreed on alone is written again without a ballot before it joins a mesh."""
+    """Rule `lower`: before a single node joins a mesh, it rewrites its linearizable registers without ballots."""
     patch.setattr(Bootstrap, "_strip_ballot", lambda self, key, entry: False)
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
-    """Rule `anew`: a node that gave way counts once it has caught up with the mesh that it joins."""
+    """Rule `anew`: a node that yielded counts toward quorum only after it has caught up with its new mesh."""
     given_way: set[Recovery] = set()
 
     def reset(self: Recovery) -> None:
@@ -51,18 +51,18 @@ def count_at_once_after_giving_way(patch: Patch) -> None:
 
 
 def go_on_with_what_was_under_way(patch: Patch) -> None:
-    """Rule `over`: what a node has under way when it gives way is over, for voters and callers."""
+    """Rule `over`: a node that yields ends its operations in flight, for both voters and callers."""
     patch.setattr(Coordinator, "end_claims", lambda self: None)
     patch.setattr(Runtime, "give_way", lambda self: None)
 
 
 def found_a_mesh_at_once(patch: Patch) -> None:
-    """Rule `look`: a new node looks for others before it founds a mesh."""
+    """Rule `look`: a new node searches for peers before it bootstraps a mesh."""
     patch.setattr(Bootstrapper, "_is_first", lambda self: True)
 
 
 def found_a_mesh_though_invited(patch: Patch) -> None:
-    """Rule `invited`: a node that was invited waits for the one that did it."""
+    """Rule `invited`: an invited node waits for the node that invited it."""
 
     def is_first(self: Bootstrapper) -> bool:
         self._invitation.by = ""
@@ -81,4 +81,4 @@ PLANTED: Sequence[Planted] = (
     Planted(found_a_mesh_at_once, scenario="started_together"),
     Planted(found_a_mesh_though_invited, scenario="invited_by_one_that_is_off"),
 )
-"""All of them."""
+"""The bugs of this module."""

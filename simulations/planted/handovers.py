@@ -1,4 +1,4 @@
-"""Planted bugs of handovers and audits, which histories of bare replicas catch (`simulations.handovers`)."""
+"""Planted bugs of shard transfers and audits, which the histories in `simulations.handovers` catch."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ from simulations.planted.replication import Planted
 
 
 def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
-    """A bucket is kept for the next handover only with all of its chunks, whichever of its neighbours changed."""
+    """A bucket is kept for the next shard transfer only with all its chunks, whichever neighbour changed."""
 
     def resume(self: Staging, earlier: Staging) -> None:
         done = {bucket: each for bucket, each in earlier._done.items() if self._bucket_hashes[bucket] == each}
@@ -43,7 +43,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
 
 
 def take_what_was_lost_for_removed(patch: Patch) -> None:
-    """Between replicas that have applied the same, what one of them lacks was lost: it comes back."""
+    """If two replicas have the same applied set, an entry that one of them lacks was lost and is restored."""
     patch.setattr(lost_parts, "can_detect", lambda shard, low: False)
 
 

@@ -31,7 +31,7 @@ def write_events_behind_their_state(patch: Patch) -> None:
 
 
 def copy_events_before_they_count(patch: Patch) -> None:
-    """Only what a majority has confirmed is moved out."""
+    """Only events that a majority has confirmed are archived."""
 
     def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         self.confirmed = tail.last
@@ -42,7 +42,7 @@ def copy_events_before_they_count(patch: Patch) -> None:
 
 
 def put_events_beside_after_they_left(patch: Patch) -> None:
-    """What is moved out leaves the value in the same event."""
+    """Archived events leave the value in the same replication event."""
 
     def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         after, beside = original(self, replica, state, tail)

@@ -198,4 +198,4 @@ PLANTED: Sequence[Planted] = (
     Planted(take_over_jobs_of_a_live_owner, long_jobs),
     Planted(take_over_jobs_right_after_healing, history=job_stories.isolated_node_returns_during_long_jobs),
 )
-"""All of them."""
+"""The bugs of this module."""

@@ -175,14 +175,14 @@ def messages_all_the_time(plan: RunPlan) -> RunPlan:
 
 
 def messages_that_are_often_rejected(plan: RunPlan) -> RunPlan:
-    """The same, and the network is cut again and again while some are tried."""
+    """Busy clients, with frequent partitions while messages are retried."""
     plan = messages_all_the_time(plan)
     messages = replace(plan.messages or MessagePlan(), rejections=4)
     return replace(plan, messages=messages, faults=FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS))
 
 
 def messages_over_bad_lines(plan: RunPlan) -> RunPlan:
-    """The same, and what nodes tell each other is lost and comes in another order."""
+    """Busy clients, with replication messages that are lost and reordered."""
     shape = PathShape(delay_ns_max=100 * MILLISECOND_NS, loss=0.2)
     return replace(messages_all_the_time(plan), payload_loss=shape)
 
@@ -242,4 +242,4 @@ PLANTED: Sequence[Planted] = (
     Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
     Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),
 )
-"""All of them."""
+"""The bugs of this module."""

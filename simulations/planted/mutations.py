@@ -1,7 +1,7 @@
 """Mutation test of the checkers: plants bugs one at a time, and counts the seeds until a checker catches each.
 
-A bug is tried from several first seeds, so that the count is no accident of one of them. The median is printed. A seed
-that fails is run again without the bug, and has to pass: else the checker has caught something else.
+Each bug is tried from several first seeds, and the median count is printed. A failing seed is rerun without the bug and
+must pass, because otherwise the checker caught something else.
 """
 
 import multiprocessing
@@ -38,7 +38,7 @@ SECONDS: Final = 20.0
 NODES: Final = 4
 SEEDS_MAX: Final = 40
 TRIES: Final = 3
-# Tries begin so far apart that they share no seed.
+# Attempts start far enough apart to share no seed.
 STRIDE: Final = 1000
 
 BUGS: Final = (
@@ -84,9 +84,9 @@ class Catch:
 
 
 def run_focused(seed: int, focus: Focus) -> RunResult:
-    """A short run of a drawn plan, turned towards what a bug is about."""
+    """Returns a short random plan, biased towards the bug's situation."""
     plan = draw_plan(seed, SeedStreams(seed), seconds=SECONDS, nodes=NODES)
-    # Black-box clients are for the bugs that are about them.
+    # Black-box clients run only for the bugs that need them.
     return execute(focus(replace(plan, blackbox=None)))
 
 
@@ -137,7 +137,7 @@ def try_one(name: str, tries: int) -> Catch:
 
 
 def as_dict(catches: Sequence[Catch]) -> dict[str, Any]:
-    """What is printed."""
+    """Returns the summary as a JSON object."""
     return {
         "planted": len(catches),
         "caught": sum(each.median is not None for each in catches),

@@ -13,11 +13,11 @@ class Patch:
         self._undo: list[tuple[Any, str, Any]] = []
 
     def setattr(self, owner: Any, name: str, value: Any) -> None:
-        """Replaces an attribute of a class or module that has it.
+        """Replaces an existing attribute of a class or module.
 
         Raises:
-            TypeError: a function that can't be called as the one before it; its callers would fail, and a bug would be
-                caught by that alone.
+            TypeError: the replacement's signature is incompatible, so the bug would be caught merely because its
+                callers fail.
         """
         before = owner.__dict__[name]
         if isinstance(before, FunctionType) and isinstance(value, FunctionType):

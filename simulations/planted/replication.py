@@ -1,7 +1,6 @@
-"""Planted bugs of replication and engine, and the plans that turn a run towards them.
+"""Planted bugs of replication and the engine, and the plans that bias a run towards them.
 
-Each is a patch of production code for the time of one run, and what a tired author might write. Its docstring names the
-rule that it breaks.
+Each is a plausible mistake, patched into production code for one run. Its docstring states the rule that it breaks.
 """
 
 from collections.abc import Callable, Sequence
@@ -52,7 +51,7 @@ Focus = Callable[[RunPlan], RunPlan]
 
 
 def acknowledge_before_sync(patch: Patch) -> None:
-    """A reply waits until the disk has what it is about."""
+    """A reply waits until its update is on disk."""
     patch.setattr(Replies, "hold", Replies.reply)
 
 
@@ -98,7 +97,7 @@ def repair_without_base(patch: Patch) -> None:
 
 
 def mark_unapplied_events_as_applied(patch: Patch) -> None:
-    """A repair says which of its dots the sender never applied: else the receiver counts them as applied."""
+    """A repair marks the dots that its sender never applied, so that the receiver does not count them as applied."""
 
     def own_dots(self: RepairSession, number: int) -> tuple[CausalContext, CausalContext]:
         return original(self, number)[0], CausalContext(self.shard.table)
@@ -130,7 +129,7 @@ def send_the_whole_context_with_a_part(patch: Patch) -> None:
 
 
 def never_repair(patch: Patch) -> None:
-    """What a lost push carried comes by anti-entropy."""
+    """Anti-entropy delivers the events of a lost push."""
     patch.setattr(Repairer, "begin_round", lambda self, relay: self._arm())
     patch.setattr(Repairer, "asks_first", lambda self, peer: False)
 
@@ -166,7 +165,7 @@ def compute_turn_on_current_state(patch: Patch) -> None:
 
 
 def note_applied_at_the_end_of_a_checkpoint(patch: Patch) -> None:
-    """E on disk is that of the beginning of a checkpoint, so never ahead of the entries beside it."""
+    """The stored applied set is from the start of a checkpoint, so it is never ahead of the stored entries."""
 
     def finish(self: Checkpoints) -> Any:
         self._marks = [
@@ -179,7 +178,7 @@ def note_applied_at_the_end_of_a_checkpoint(patch: Patch) -> None:
 
 
 def load_without_the_log(patch: Patch) -> None:
-    """A start takes up the log behind the last checkpoint."""
+    """Recovery replays the log after the last checkpoint."""
     patch.setattr(Replay, "take", lambda self, message: None)
 
 
@@ -213,7 +212,7 @@ def break_ties_by_arrival(patch: Patch) -> None:
 
 
 def absorb_context_early(patch: Patch) -> None:
-    """A context is absorbed with what it speaks for, not before: else new dots look like removed ones."""
+    """A context is absorbed with the entries that it covers, because otherwise new dots would look removed."""
 
     def absorb(self: Shard, entry: Entry, delta: Any, *ready: Any) -> Any:
         self.known.update(delta.context)
@@ -288,10 +287,10 @@ def as_drawn(plan: RunPlan) -> RunPlan:
 
 
 def many_turns(plan: RunPlan) -> RunPlan:
-    """Turns that wait, and meet updates from elsewhere.
+    """Turns that wait and race with updates from other nodes.
 
-    Sixteen sets: of each the last turn counts, for what an earlier one did wrong is mostly written over. Nothing else
-    goes wrong, so that turns end.
+    There are sixteen sets, because later turns overwrite most mistakes and only each set's last turn shows them. There
+    are no other faults, so that turns finish.
     """
     workload = WorkloadPlan(
         clients=8,
@@ -320,7 +319,7 @@ def many_crashes(plan: RunPlan) -> RunPlan:
 
 
 def many_lost_disks(plan: RunPlan) -> RunPlan:
-    """Updates at high levels, and one node's disk lost after the other behind cuts."""
+    """Updates at high levels, while nodes lose their disks one after another during partitions."""
     faults = replace(plan.faults, crashes=6, disk_losses=1.0, down_ns_max=SECOND_NS, partitions=6, joins=0)
     workload = replace(plan.workload, clients=6, think_ns_mean=50 * MILLISECOND_NS, levels=1.0, turns=0.0)
     return replace(plan, faults=faults, workload=workload)
@@ -373,7 +372,7 @@ def many_expiring(plan: RunPlan) -> RunPlan:
 
 
 def many_losses(plan: RunPlan) -> RunPlan:
-    """Links that lose, under sets that are added to and removed from."""
+    """Lossy links, with additions to and removals from sets."""
     workload = replace(
         plan.workload, clients=6, think_ns_mean=100 * MILLISECOND_NS, keys=2, elements=0, mix=(("ORSet", 1.0),)
     )
@@ -383,7 +382,7 @@ def many_losses(plan: RunPlan) -> RunPlan:
 
 
 def many_chunks(plan: RunPlan) -> RunPlan:
-    """Repairs of one entry a message, of many entries that change meanwhile, on links that lose."""
+    """Lossy links, and repairs with one entry per message while many entries change."""
     plan = many_losses(plan)
     workload = replace(plan.workload, keys=32, clients=8, think_ns_mean=40 * MILLISECOND_NS)
     replication = replace(plan.replication, shards=1, repair_chunk_bytes=1, repair_chunks_in_flight=1)
@@ -415,12 +414,12 @@ class Planted:
     """A bug to plant.
 
     Attributes:
-        plant: makes it.
-        focus: turns up what the rule is about, for a bug that an ordinary run seldom meets.
-        scenario: what catches it, where runs reach the branch too seldom; empty for runs.
-        history: what catches it in place of runs: one of many short histories of bare cores, by its seed.
+        plant: applies the patch.
+        focus: biases the plan, for a bug that an ordinary run seldom exposes.
+        scenario: the scenario that catches it, if random runs reach the branch too seldom; otherwise empty.
+        history: runs one short history of bare cores by its seed, for a bug that these catch instead of whole runs.
         is_repeated: each run is made again in a process with another hash seed, and must be the same.
-        first: a seed that shows it early, where tests begin; only their time depends on it.
+        first: the seed at which tests start, which exposes the bug early. It affects only their duration.
     """
 
     plant: Plant
@@ -470,7 +469,7 @@ PLANTED: Sequence[Planted] = (
     Planted(show_reads_before_sync, many_crashes),
     Planted(take_late_acks, late_answers),
 )
-"""All of them."""
+"""The bugs of this module."""
 
 FOCUSES: Sequence[Focus] = tuple({planted.focus.__name__: planted.focus for planted in PLANTED}.values())
 """All that are used."""

@@ -60,7 +60,7 @@ def read_actions_from_this_node(patch: Patch) -> None:
 
 
 def count_by_the_failure_detector(patch: Patch) -> None:
-    """Who counts is on a list that cuts do not shorten: else both halves of a split are a majority."""
+    """Partitions do not shorten the voter list, because otherwise both sides would have a majority."""
 
     def of(self: VoterLists, system: str) -> frozenset[str]:
         del system
@@ -70,7 +70,7 @@ def count_by_the_failure_detector(patch: Patch) -> None:
 
 
 def count_after_meeting_one(patch: Patch) -> None:
-    """A disk that has never counted catches up with so many others that they meet every majority."""
+    """A node with a new disk catches up with enough peers to intersect every majority before it counts."""
 
     def has_enough(self: Recovery) -> bool:
         return self._registrations.is_listed and (bool(self._reached) or not self._others())
@@ -79,7 +79,7 @@ def count_after_meeting_one(patch: Patch) -> None:
 
 
 def vote_for_the_disk_that_was_lost(patch: Patch) -> None:
-    """A node whose disk was lost does not count in its place."""
+    """A node that lost its disk does not count toward quorum in place of that disk."""
 
     def loaded(self: Recovery, row: Any) -> None:
         original(self, row)
@@ -99,7 +99,7 @@ def take_tokens_for_reached(patch: Patch) -> None:
 
 
 def make_an_event_of_each_key(patch: Patch) -> None:
-    """A batch is one event, so that nobody has a part of it."""
+    """A batch is one event, so no node has only part of it."""
 
     def apply_all(self: Updates, update: Update, **rest: Any) -> UpdateResult:
         if not update.others:
@@ -118,7 +118,7 @@ def forget_operation_ids(patch: Patch) -> None:
 
 
 def delete_nothing(patch: Patch) -> None:
-    """What is deleted is gone, but for what the deletion had not seen."""
+    """A deletion removes everything that it saw."""
     patch.setattr(edge_state, "removal_of", lambda type_name: Operation("remove", ("what nobody added",)))
 
 
@@ -136,7 +136,7 @@ def expire_at_half_of_the_time(patch: Patch) -> None:
 
 
 def remove_by_one_clock(patch: Patch) -> None:
-    """A voter by whose clock an entry still lives says no to its removal."""
+    """A voter refuses the removal of an entry that has not expired by its own clock."""
     patch.setattr(Quorum, "clocks_behind", lambda self, system: [])
 
 
@@ -146,12 +146,12 @@ def show_what_has_expired(patch: Patch) -> None:
 
 
 def forget_expiries_at_a_start(patch: Patch) -> None:
-    """What expires does so after a restart too."""
+    """Entries still expire after a restart."""
     patch.setattr(Expiry, "loaded", lambda self: None)
 
 
 def remove_what_is_not_whole(patch: Patch) -> None:
-    """What has expired is removed by a node that has all updates whose expiry it goes by."""
+    """A node removes an expired entry only if it has all updates that the expiry covers."""
     patch.setattr(Expiry, "is_whole", lambda self, key: True)
 
 
@@ -159,7 +159,7 @@ def remove_what_is_not_whole(patch: Patch) -> None:
 
 
 def miss_changes_while_the_reader_is_slow(patch: Patch) -> None:
-    """A reader that is slow gets changes joined, and none left out."""
+    """A slow reader gets coalesced changes, with none missing."""
 
     def mark(self: Watch, key: Any, now_ns: int, **rest: Any) -> None:
         if not self.queue:
@@ -170,7 +170,7 @@ def miss_changes_while_the_reader_is_slow(patch: Patch) -> None:
 
 
 def resume_one_message_early(patch: Patch) -> None:
-    """A reader that comes back is given what is behind the last message that it has, and nothing again."""
+    """A reader that resumes gets exactly the changes after its last message."""
 
     def rewind(self: Watch, seq: int) -> bool:
         return original(self, seq - 1 if seq > 1 else seq)
@@ -180,7 +180,7 @@ def resume_one_message_early(patch: Patch) -> None:
 
 
 def resume_behind_what_was_sent(patch: Patch) -> None:
-    """What was sent is with the reader only when it says so."""
+    """A message counts as received only when the reader says so."""
 
     def rewind(self: Watch, seq: int) -> bool:
         is_known = original(self, seq)
@@ -243,7 +243,7 @@ def load_entries_without_their_context(patch: Patch) -> None:
     patch.setattr(RowLoader, "_load_shard_row", load_shard_row)
 
 
-# --- what the plans are turned towards
+# --- focus functions
 
 
 _KINDS = ("write", "read", "follow", "batch", "scan", "once", "expire", "look", "survey", "by_actor", "drop")
@@ -261,10 +261,10 @@ def _asking(plan: RunPlan, **changes: Any) -> RunPlan:
 
 
 def levels_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Writes and reads at majorities, on both sides of cuts that last until each takes the other for dead."""
+    """Majority writes and reads on both sides of partitions that last until each side declares the other dead."""
     plan = _asking(plan, write=1.0, read=1.0, stickiness=0.0)
     faults = FaultPlan(partitions=2, partition_ns_max=60 * SECOND_NS)
-    # Without the size of the finished cluster, which would be a floor.
+    # Without the expected cluster size, which would be a lower bound for quorums.
     return replace(plan, faults=faults, replication=replace(plan.replication, expected_nodes=0))
 
 
@@ -300,7 +300,7 @@ def batches_in_chunks(plan: RunPlan) -> RunPlan:
 
 
 def many_attempts(plan: RunPlan) -> RunPlan:
-    """Operation ids, and clients that know little of what became of them."""
+    """Operation ids, with frequent unknown outcomes."""
     plan = _asking(plan, once=1.0)
     faults = FaultPlan(crashes=6, disk_losses=0.0, down_ns_max=SECOND_NS, partitions=4, partition_ns_max=5 * SECOND_NS)
     return replace(plan, faults=faults)
@@ -329,7 +329,7 @@ def many_readers(plan: RunPlan) -> RunPlan:
 
 
 def short_memories(plan: RunPlan) -> RunPlan:
-    """Indexes that forget all the time, under nodes that are away or lose messages."""
+    """Indexes that are trimmed constantly, while nodes are down or lose messages."""
     plan = many_chunks(plan)
     replication: ReplicationOptions = replace(
         plan.replication,
@@ -377,4 +377,4 @@ PLANTED: Sequence[Planted] = (
     Planted(remove_what_is_not_whole, scenario="expired_before_an_update_came"),
     Planted(vote_for_the_disk_that_was_lost, scenario="disks_lost_under_a_majority"),
 )
-"""All of them."""
+"""The bugs of this module."""

@@ -17,7 +17,7 @@ from simulations.world.scheduler import MILLISECOND_NS
 
 
 def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
-    """An actor is stopped behind the calls that it has."""
+    """An actor stops only after its queued calls."""
 
     def stop_here(self: Commands, turn: Turn, address: ActorAddress, now_ns: int) -> None:
         activation = self._lifecycle.activations.get(address)
@@ -33,7 +33,7 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
 
 
 def forget_calls_behind_a_stop(patch: Patch) -> None:
-    """Calls that came behind the stop bring the actor back."""
+    """Calls that arrive after the stop reactivate the actor."""
 
     def settle_drained(self: Lifecycle, *, now_ns: int) -> None:
         for activation in self._turns.drained:
@@ -45,7 +45,7 @@ def forget_calls_behind_a_stop(patch: Patch) -> None:
 
 
 def delete_an_actor_but_not_its_state(patch: Patch) -> None:
-    """A deleted actor begins anew."""
+    """A deleted actor restarts with an empty state."""
 
     def entries(self: Removal, actor: ActorAddress) -> list[EntryKey]:
         del self, actor
@@ -94,4 +94,4 @@ PLANTED: Sequence[Planted] = (
     Planted(forget_calls_behind_a_stop, actors_are_stopped),
     Planted(stop_in_the_middle_of_a_turn, actors_are_stopped),
 )
-"""All of them."""
+"""The bugs of this module."""

@@ -160,4 +160,4 @@ PLANTED: Sequence[Planted] = (
     Planted(trust_the_own_clock, history=stories.one_clock_jumps),
     Planted(withhold_only_the_calls_that_have_arrived, history=stories.call_is_cancelled_in_transit),
 )
-"""All of them."""
+"""The bugs of this module."""

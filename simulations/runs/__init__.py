@@ -1,1 +1,5 @@
-"""Runs of seeds: how one is drawn, made and judged, and how many are run, kept and reported."""
+"""Runs of seeds: drawing a plan, executing and checking it, and running and reporting ranges of seeds.
+
+A run is a pure function of its seed and options. Read `plan` and `run` first. `ranges`, `workers` and `report` handle
+many seeds.
+"""

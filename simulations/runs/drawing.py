@@ -1,7 +1,7 @@
 """Draws the parameters of a run from its seed.
 
-Each knob is off in some runs, and has a range that reaches what the promises name. One run in twenty has no fault at
-all: a failure there needs no fault.
+Each parameter is off in some runs (swarm testing), and its range covers what the guarantees allow. One run in twenty
+has no faults at all.
 """
 
 import random
@@ -57,7 +57,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         nodes: size of the mesh; drawn if None.
     """
     rng = streams.stream("plan")
-    # Knobs that came later have a stream of their own, so that they do not shift the others.
+    # These parameters have their own stream, so that drawing them does not change the others.
     later = streams.stream("plan", "later")
     state = _state(streams.stream("plan", "state"))
     count = rng.randint(NODES_MIN, NODES_MAX)
@@ -68,7 +68,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
     stops = streams.stream("plan", "stops")
     workload = replace(workload, stop_ns_mean=stops.choice((0, 0, 2, 10)) * SECOND_NS)
     if state is not None:
-        # So that a run costs as much as it did without them.
+        # Keeps the total number of clients, and so the cost of the run, about the same.
         workload = replace(workload, clients=max(1, workload.clients - state.clients))
     flows = _flows(streams.stream("plan", "flows")) if count <= NODES_MAX else None
     messages = _messages(streams.stream("plan", "messages")) if count <= NODES_MAX else None
@@ -236,7 +236,7 @@ def _workload(rng: random.Random, later: random.Random) -> WorkloadPlan:
 
 
 def _state(rng: random.Random) -> StatePlan | None:
-    """The clients of the service `State`, in three runs of five; each kind of call is off in some of these."""
+    """Draws the clients of the `State` service for three runs in five. Each kind of call is off in some runs."""
 
     def weight(probability: float = 0.7) -> float:
         return _maybe(rng, probability, rng.uniform(0.5, 2.0))
@@ -268,7 +268,7 @@ def _state(rng: random.Random) -> StatePlan | None:
 
 
 def _flows(rng: random.Random) -> FlowPlan | None:
-    """Workflows and channels, in two runs of five; a few errands, since each is several calls."""
+    """Draws workflows and topics for two runs in five. Errands are infrequent, because each makes several calls."""
     is_on = rng.random() < FLOW_RUNS
     plan = FlowPlan(
         think_ns_mean=rng.choice((2, 5)) * SECOND_NS,
@@ -307,7 +307,7 @@ def _blackbox(rng: random.Random) -> BlackBoxPlan | None:
 
 
 def _mix(rng: random.Random) -> tuple[tuple[str, float], ...]:
-    """A few data types, sets in most runs: the more types, the fewer calls meet on one entry."""
+    """Draws a few data types, usually including sets. More types mean less contention on each entry."""
     names = rng.sample(sorted(MIXES), rng.choice((1, 2, 4, 8)))
     chosen = sorted({*names, *(("ORSet",) if rng.random() < 0.7 else ())})
     return tuple((name, rng.uniform(0.5, 3.0)) for name in chosen)

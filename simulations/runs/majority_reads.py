@@ -1,4 +1,4 @@
-"""What the scenarios about voter lists read: one entry, at a majority."""
+"""Majority reads of one entry, for the scenarios about voter lists."""
 
 from typing import Final
 

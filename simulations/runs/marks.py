@@ -1,8 +1,8 @@
-"""Coverage markers: rare branches of production that a range of seeds must reach, so that "0 failures" means something.
+"""Coverage markers: rare production branches that a range of seeds must reach for "0 failures" to mean something.
 
-A marker is a watch on a method, put on from outside for as long as a run lasts: production pays nothing for it and
-knows nothing of it. `reached` counts how often each was hit. The nightly range fails, and names the marker, if no seed
-hits it: either the faults are too tame, or the branch is dead.
+A marker wraps a method for the duration of a run, so production code needs no hooks and has no overhead. `reached`
+counts the hits. The nightly range fails and names the marker if no seed hits it, because then either the faults are too
+mild or the branch is dead.
 """
 
 from asyncio import events
@@ -53,7 +53,7 @@ class Mark(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Of the method."""
+        """The method's name."""
         return self.method.__name__
 
 
@@ -109,12 +109,12 @@ MARKS: Final[dict[str, Mark]] = {
     "token waited for": Mark(Tokens, Tokens.await_token, lambda self, arguments, result: bool(self._waiting)),
     "watch went on where it was": Mark(Watch, Watch.rewind, lambda self, arguments, result: bool(result)),
 }
-"""By name."""
+"""The markers, by name."""
 
 
 @contextmanager
 def watching() -> Iterator[Counter[str]]:
-    """Counts what is reached meanwhile."""
+    """Counts marker hits while the context is active."""
     reached: Counter[str] = Counter()
     originals = [(mark.owner, mark.name, mark.owner.__dict__[mark.name]) for mark in MARKS.values()]
     for name, mark in MARKS.items():
@@ -131,7 +131,7 @@ def _watched(
 ) -> Callable[..., Any]:
     def watched(self: Any, *arguments: Any, **rest: Any) -> Any:
         result = method(self, *arguments, **rest)
-        # What a dead process does while its coroutines are closed is no part of the run.
+        # Ignore code that runs while the coroutines of a killed process are closed.
         loop = events._get_running_loop()
         if (loop is None or not loop.is_closed()) and when(self, arguments, result):
             reached[name] += 1

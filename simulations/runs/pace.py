@@ -48,7 +48,7 @@ def measure(seed: int, seconds: float) -> tuple[float, int]:
 
 
 def shares(seed: int, seconds: float) -> dict[str, float]:
-    """What part of the time was spent in the code of each package itself, greatest first."""
+    """Returns each package's share of the CPU time, excluding callees, largest first."""
     run = _warmed_up(seed)
     profile = cProfile.Profile(time.process_time)
     profile.enable()
@@ -97,7 +97,7 @@ def _warmed_up(seed: int) -> Run:
 
 
 def _area(file: str) -> str:
-    """The package of a file: two levels of ours, the standard library and what is installed as one each."""
+    """Returns a file's group in the profile: one of our packages, the standard library or installed packages."""
     if file.startswith(("~", "<")):
         return "built-in functions"
     parts = PurePath(file).parts

@@ -1,8 +1,7 @@
 """Parameters of one run. Every parameter is drawn from the seed, and most of them may be off.
 
-A simulator that always loses 10 % of all packets never sees what happens when none is lost. So each knob is off in some
-runs, and has a range that reaches what the promises name (`FAULTS`). One run
-in twenty has no fault at all.
+A simulator that always loses 10 % of all packets never tests a lossless network. So each parameter is off in some runs,
+and its range covers what the guarantees allow (`FAULTS`). One run in twenty has no faults at all.
 """
 
 from dataclasses import dataclass, field, fields
@@ -74,7 +73,7 @@ FAULTS: Final = {
     "torn_write": "a crash leaves half of the last record",
     "unsynced_lost": "a crash takes what was not synced",
 }
-"""Everything that is counted when it happens, and what it is."""
+"""All kinds of fault that are counted, with their descriptions."""
 
 FAULT_KINDS: Final = tuple(FAULTS)
 
@@ -119,13 +118,13 @@ class DiskShape:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostilePlan:
-    """What one peer does wrong on purpose, for each message that passes.
+    """Misbehaviour of a hostile peer. Probabilities are for each delivered message.
 
     Attributes:
         replay: probability that an old message is sent once more, to the same node.
-        garbage: probability that bytes are sent which are no message: noise, or a message that was cut short.
-        mutate: probability that a message is sent with some bits changed. Peers are trusted to say what they did, so
-            then only what no message may do is judged: raise, block, or grow without bounds.
+        garbage: probability that noise or a truncated message is sent.
+        mutate: probability that a message is sent with flipped bits. Peers are trusted, so such runs check only that
+            nothing raises, blocks or grows without bound.
     """
 
     replay: float = 0.0
@@ -135,16 +134,16 @@ class HostilePlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultPlan:
-    """How many faults of each kind fall into the faulty phase, and how long they last.
+    """How many faults of each kind the faulty phase has, and how long they last.
 
     Attributes:
-        takeovers: so many nodes, one after the other, are cut off until the others have gone on without them.
-        list_changes: during each of these cuts so many nodes come, go, or are taken off the voter list.
-        additions: so many nodes, one after the other, are new, or come back without their disk.
-        disk_losses: part of the crashes that cost a disk.
-        all_at_once: part of the crashes that hit all nodes.
-        kills: so many nodes end between two commits that follow each other closely, as those of one turn do.
-        vanishings: so many machines go off, and close nothing.
+        takeovers: number of times that a node is isolated until its peers have taken over.
+        list_changes: number of nodes that join, leave or are removed from the voter list during each takeover.
+        additions: number of nodes that start with an empty disk, either new or after a disk loss.
+        disk_losses: share of the crashes that lose a disk.
+        all_at_once: share of the crashes that hit all nodes.
+        kills: number of crashes between two closely spaced commits, such as the commits of one turn.
+        vanishings: number of machines that power off without closing their connections.
     """
 
     partitions: int = 0
@@ -180,8 +179,8 @@ class WorkloadPlan:
     Attributes:
         clients: how many, each with one call at a time.
         think_ns_mean: mean pause between two calls of a client.
-        keys: names of each type; few means that most calls meet on the same entries.
-        elements: set elements beside the few that are always there.
+        keys: number of keys of each type. Fewer keys mean more contention.
+        elements: number of set elements in addition to the fixed elements.
         stickiness: probability that a client stays with the node of its last call.
         batch: probability that a call holds several operations, which take effect together.
         levels: probability that an update asks for more than this node's disk.
@@ -190,12 +189,12 @@ class WorkloadPlan:
         turns_failing: probability that it fails, after it has changed its state.
         handler_ns_max: how long a handler may wait.
         padding: characters added to elements and values, for large states.
-        overload_clients: so many more clients come for `overload_ns`, and hardly pause between their calls.
+        overload_clients: number of extra clients that call almost without pause for `overload_ns`.
         overload_ns: how long they stay.
         up_counter, read: weights of the counters that only grow, and of reading them.
         brief: weight of sets whose updates do not wait for the disk.
-        expiring: weight of sets whose updates say how long they live.
-        stop_ns_mean: mean pause between two times that an actor is taken out of memory; 0 for never.
+        expiring: weight of sets whose updates have a TTL.
+        stop_ns_mean: mean interval between requests to stop an actor; 0 for never.
         mix: weights of the data types.
     """
 
@@ -229,16 +228,16 @@ class ActorPlan:
         clients: how many, each with one call at a time.
         think_ns_mean: mean pause between two calls of a client.
         stickiness: probability that a client stays with the node of its last call.
-        ledgers: actors of each kind; few means that most calls meet.
-        later: probability that a call is for later.
-        later_ms_max: how much later at most.
+        ledgers: number of actors of each kind. Fewer actors mean more contention.
+        later: probability that a call is delayed.
+        later_ms_max: the longest delay.
         handler_ns_max: how long a handler may wait.
         turns_waiting: probability that it waits.
         turns_failing: probability that it fails, after it has changed its state.
         timer_ms: period of the timers.
-        asking: probability that a call has its turn ask for a call for later.
-        ticking_ns: for so long a schedule has a tick every two seconds.
-        follows: an actor follows the others.
+        asking: probability that a call's turn requests a delayed call.
+        ticking_ns: how long a cron schedule fires, every two seconds.
+        follows: whether a projection consumes the actors' events.
     """
 
     clients: int = 3
@@ -279,27 +278,27 @@ class TaskPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatePlan:
-    """What the clients of the service `State` do. Weights are relative.
+    """What the clients of the `State` service do. Weights are relative.
 
     Attributes:
         clients: how many, each with one call at a time.
         think_ns_mean: mean pause between two calls of a client.
         stickiness: probability that a client stays with the node of its last call.
-        keys: names of each kind; few means that most calls meet.
+        keys: number of keys of each kind. Fewer keys mean more contention.
         write: weight of adding to sets that only grow, mostly at a level.
         read: weight of reading these, mostly at a level.
         survey: weight of listing these, mostly at a level.
         by_actor: probability that these are read by an action of their actors, and that sets are deleted as actors.
         drop: weight of adding to sets that are deleted now and then, and of deleting them.
-        follow: weight of reading one with the token of the last answer, mostly elsewhere.
+        follow: weight of reading a set with the last reply's session token, usually on another node.
         batch: weight of changing several keys in one event.
-        scan: weight of reading those together.
-        once: weight of counting with an operation id, again and again until the outcome is known.
+        scan: weight of reading the keys of a batch together.
+        once: weight of incrementing with an operation id, retried while the outcome is unknown.
         expire: weight of adding to sets that expire.
-        look: weight of reading these.
-        readers: how many watch.
-        away: probability that a reader's connection breaks with a message.
-        away_ns_max: how long it is away then.
+        look: weight of reading the sets that expire.
+        readers: number of watch clients.
+        away: probability, for each message, that a reader's connection breaks.
+        away_ns_max: the longest time until it reconnects.
         slow_ns_max: how long a reader may take for an event.
         interval_ms: of the watches.
     """
@@ -328,18 +327,18 @@ class StatePlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FlowPlan:
-    """What is asked of actors that ask others, and who listens to what they broadcast.
+    """Parameters of the workflow workload: actors that call other actors, and subscribers to their broadcasts.
 
     Attributes:
         clients: how many, each with one errand at a time.
         think_ns_mean: mean pause between two errands of a client.
         stickiness: probability that a client stays with the node of its last errand.
-        effects_max: side effects that one turn asks for at most.
-        failing: probability that a handler fails after it has asked for all that.
-        rings: probability that an errand goes round in a circle, until the node ends it.
-        ears: clients that listen to the channel.
-        away: probability that one of these goes with a message, and comes back to another node.
-        instances: actors of a template that listen, each from its first call on.
+        effects_max: the most side effects that one turn requests.
+        failing: probability that a handler fails after requesting its effects.
+        rings: probability that an errand loops until the node ends it.
+        ears: number of clients that subscribe to the topic.
+        away: probability, for each message, that such a client disconnects and moves to another node.
+        instances: number of template instances that subscribe, each from its first call.
     """
 
     clients: int = 1
@@ -355,14 +354,14 @@ class FlowPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobPlan:
-    """Who submits jobs.
+    """Parameters of the job workload.
 
     Attributes:
         clients: how many, each with one submission at a time.
         think_ns_mean: mean pause between two jobs of a client.
         stickiness: probability that a client stays with its node.
         job_ns_max: how long a job may take.
-        limit: how many one host has at once.
+        limit: the most jobs that one host runs at a time.
         cancels: probability that a client cancels a job.
         poison: probability that a job crashes its host.
     """
@@ -404,14 +403,14 @@ class BlackBoxPlan:
     """What black-box clients do.
 
     Attributes:
-        promises: names of those that are checked; each has its clients.
+        promises: names of the guarantees to check. Each has its own clients.
         clients: how many of each kind; they do not wait for one answer before the next call.
         think_ns_mean: mean pause between the beginnings of two calls of a client.
         stickiness: probability that a call goes to the node of the last one.
-        targets: actors and sets that are in use at one time; few means that most calls meet.
-        timeout_s_max: when callers of actors stop waiting; longer than most cuts, so that calls outlive one.
-        later: part of the calls to actors that are for later.
-        later_s_max: how much later at most.
+        targets: number of actors and sets in use at a time. Fewer targets mean more contention.
+        timeout_s_max: the longest timeout of actor calls. It exceeds most partitions, so that calls outlast them.
+        later: share of the actor calls that are delayed.
+        later_s_max: the longest delay.
     """
 
     promises: tuple[str, ...]
@@ -452,12 +451,12 @@ class RunPlan:
         seed: what they were drawn from.
         nodes: size of the mesh.
         faulty_ns: length of the first phase.
-        settle_ns: by so long after the heal everything must be well again.
+        settle_ns: the time after healing within which the mesh must recover.
         datagrams: paths of the membership protocol.
         segments: paths of the links, whose streams lose nothing and only wait.
-        payload_loss: None, or messages of the replication are lost, repeated and reordered like this behind the links:
-            what it promises to survive although today's links are ordered streams.
-        hostless: so many nodes, the last ones, have no actor host; they send calls to the others.
+        payload_loss: if set, replication messages are lost, duplicated and reordered above the links. The protocol must
+            tolerate this, although links are ordered streams.
+        hostless: number of nodes, the last in the list, that have no actor host and forward their calls.
         replication: options of the replicas; chunks, checkpoints, indexes and intervals are small in many runs, so that
             what is rare in production happens.
         links: options of the links; small windows and queues in many runs, so that senders are stopped and refused.
@@ -469,9 +468,9 @@ class RunPlan:
         actors: actors with one activation and their clients; None for none.
         tasks: durable calls whose handlers are not idempotent; None for none.
         flows: workflows of actors, and channels; None for none.
-        messages: kept messages; None for none.
-        jobs: calls whose answers are kept; None for none.
-        blackbox: clients that know the mesh by its answers alone; None for none.
+        messages: durable messages; None for none.
+        jobs: the job workload; None for none.
+        blackbox: clients that observe only the mesh's replies; None for none.
     """
 
     seed: int
@@ -501,7 +500,7 @@ class RunPlan:
 
     @property
     def is_peaceful(self) -> bool:
-        """Whether nothing goes wrong: the first baseline, in which cores have nothing to report."""
+        """Whether the run has no faults, in which case the cores must report no problems."""
         wires = (self.datagrams, self.segments) == (PathShape(), PathShape()) and self.payload_loss is None
         return (
             wires

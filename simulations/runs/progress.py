@@ -61,7 +61,7 @@ class SeedProgress:
         return self._done / max(1e-9, self._clock_s() - self._begun_s) * 60
 
     def update(self, report: Report) -> None:
-        """One seed more has ended."""
+        """Counts one more finished seed."""
         self._done += 1
         if self._bar is not None and self._task is not None:
             self._bar.update(self._task, completed=self._done, description=self._text(report))
@@ -71,7 +71,7 @@ class SeedProgress:
             click.echo(f"{self._done}/{self._total} seeds, {self._text(report)}, {left_min:.0f} min left", err=True)
 
     def summary(self, jobs: int) -> str:
-        """The pace of the whole, for planning."""
+        """Returns a line with the overall throughput."""
         elapsed_s = self._clock_s() - self._begun_s
         processes = "1 process" if jobs == 1 else f"{jobs} processes"
         seeds = "1 seed" if self._done == 1 else f"{self._done} seeds"

@@ -20,7 +20,7 @@ from simulations.runs.workers import Orders
 FAILURES_SHOWN: Final = 5
 
 Runner = Callable[[Iterable[int], Callable[[], bool]], Iterator[RunResult]]
-"""Runs seeds, asking before each whether it may begin."""
+"""Runs seeds, calling the predicate before each seed to ask whether it may start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,9 +29,9 @@ class RangeOptions:
 
     Attributes:
         jobs: how many processes.
-        orders: what is done with each seed beside running it.
-        until_failure: begin no more once a seed has failed.
-        budget_s: begin no more after so many seconds of real time; None for no limit.
+        orders: the extra work for each seed.
+        until_failure: start no more seeds after one has failed.
+        budget_s: start no more seeds after this many real seconds; None for no limit.
     """
 
     jobs: int
@@ -49,14 +49,14 @@ def run_range(
     kept: ResultFile | None = None,
     clock_s: Callable[[], float] = time.monotonic,
 ) -> tuple[Report, bool]:
-    """Runs what is not done yet.
+    """Runs the seeds that have no result yet.
 
     Args:
-        seeds: all of the range.
-        options: of each run.
-        how: of the range.
+        seeds: the whole range.
+        options: the options of each run.
+        how: the options of the range.
         runner: see `Runner`.
-        kept: results of earlier, and where those of now are kept.
+        kept: the file with earlier results, to which new results are added.
         clock_s: real time.
 
     Returns:

@@ -22,12 +22,12 @@ from simulations.runs.workers import Orders, cores, run_seeds
 
 RECORD: Final = Path("tests", "simulation", "record.json")
 README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
-"""What the row of the README is known by."""
+"""The link that identifies the record's row in the README."""
 README_BEFORE: Final = "| The same seed gives the same simulated run |"
 CONFIDENCE: Final = "95 %"
 EXIT_INCOMPLETE: Final = 3
 
-# So many seeds, spread over the range, are run a second time under another hash seed: more would say little more.
+# Number of seeds, spread over the range, that are rerun with another hash seed. More would add little.
 REPEATED: Final = 20
 
 
@@ -36,12 +36,12 @@ class Incomplete(ValueError):
 
 
 def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, Any]:
-    """What is kept as JSON.
+    """Returns the record as a JSON object.
 
     Args:
         seeds: the range.
-        found: what the results are true of.
-        report: on all of them.
+        found: the code and options that produced the results.
+        report: the report on all seeds.
 
     Raises:
         Incomplete: seeds are missing, or the code was not committed.
@@ -56,7 +56,7 @@ def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, 
 
 
 def bound(record: Mapping[str, Any]) -> str:
-    """What a number of runs says about the next one."""
+    """Returns the statistical bound on the failure rate, as text."""
     seeds, failures = record["seeds"], record["failures"]
     if failures:
         return f"{failures} of {seeds:,} runs failed: {_percent(failures / seeds)} of the runs that were drawn."
@@ -69,7 +69,7 @@ def bound(record: Mapping[str, Any]) -> str:
 
 
 def as_markdown(record: Mapping[str, Any]) -> str:
-    """Its part of the reference, which `make reference` writes."""
+    """Returns the record's section of the reference, which `make reference` writes."""
     seconds = record["convergence_s"]
     rows = [
         ("seeds", f"{record['first_seed']} to {record['last_seed']}: {record['seeds']:,}"),

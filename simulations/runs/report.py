@@ -12,7 +12,7 @@ from simulations.runs.run import RunOptions, RunResult
 from simulations.world.scheduler import SECOND_NS
 
 LOST: Final = "no_lost_update:"
-"""What a failure begins with that names an acknowledged update which is missing."""
+"""The prefix of failures that report a lost acknowledged update."""
 HOUR_NS: Final = 3600 * SECOND_NS
 
 
@@ -59,7 +59,7 @@ class Report:
 
     @property
     def is_tame(self) -> bool:
-        """Whether a marker or a fault is missing, so that a range without failures says less than it should."""
+        """Whether a marker was never hit or a fault never happened, which weakens a result without failures."""
         return bool(self.never_reached or self.never_happened)
 
     def add(self, result: RunResult) -> None:
@@ -109,7 +109,7 @@ class Report:
         }
 
     def as_text(self) -> str:
-        """The same for people."""
+        """Returns the report as text."""
         outcomes = self._outcomes
         faults = ", ".join(f"{kind} {count}" for kind, count in sorted(self._faults.items()))
         lines = [

@@ -1,8 +1,7 @@
-"""Repeats a seed: for its trace, or in a process with another hash seed, to check that it is the same run.
+"""Reruns a seed, either to write its trace or to check determinism under another hash seed.
 
-The order of a set of strings differs between processes. Code that lets this order reach an output passes any number of
-repeats within one process, and fails this one. Where the cores are compiled, the second run takes the plain sources, so
-that it also compares compiled cores with these.
+The iteration order of a set of strings differs between processes, so only a rerun in another process detects output
+that depends on it. If the cores are compiled, the rerun uses the plain sources, which also compares the two builds.
 """
 
 import json
@@ -19,7 +18,7 @@ from simulations.runs.plan import RunPlan
 from simulations.runs.run import RunOptions, RunResult, collect_rarely, execute, simulate
 
 TRACES_MAX: Final = 20
-"""Traces in one folder; the command in the report writes any other."""
+"""The most traces written to one folder. Other seeds can be replayed with the command in the report."""
 
 
 def replay_command(seed: int, options: RunOptions) -> str:
@@ -48,7 +47,7 @@ def write_trace(folder: Path, plan: RunPlan, result: RunResult, *, replay: str) 
     try:
         execute(plan, observer=recorder)
     except Exception as error:
-        # What the first run died of; its trace ends there.
+        # The first run raised this too. The trace ends here.
         if not result.failures:
             raise AssertionError(f"seed {plan.seed} raised only when observed") from error
     header = Header(
@@ -71,7 +70,7 @@ def hash_elsewhere(seed: int, options: RunOptions) -> str:
 
 
 def elsewhere(module: str, *arguments: str) -> str:
-    """What a module prints, which is a trace hash, in a new process whose strings hash differently."""
+    """Runs a module in a new process with another hash seed. Returns the trace hash that it prints."""
     here = os.environ.get("PYTHONHASHSEED", "")
     there = str(int(here) % 1000 + 1) if here.isdigit() else "1"
     command = [sys.executable, "-m", module, *arguments]

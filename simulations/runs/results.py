@@ -27,7 +27,7 @@ class ResultsError(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """What results are true of.
+    """The code and options that produced a set of results.
 
     Attributes:
         commit: of the working copy; empty outside of one.
@@ -43,7 +43,7 @@ class Origin:
 
 
 def origin(options: RunOptions) -> Origin:
-    """What results of now would be true of."""
+    """Returns the origin of results produced now."""
     digest = hashlib.blake2b(digest_size=16)
     for path in sorted(path for folder in SOURCES for path in (ROOT / folder).rglob("*.py")):
         data = path.read_bytes()
@@ -55,7 +55,7 @@ def origin(options: RunOptions) -> Origin:
 
 
 class ResultFile:
-    """A file of results under way.
+    """A results file that is being written.
 
     Attributes:
         done: what it holds, by seed.
@@ -81,7 +81,7 @@ class ResultFile:
         """Keeps a result."""
         self.done[result.seed] = result
         with self._path.open("a", encoding="utf-8") as file:
-            # Not `asdict`, which makes nonsense of counters.
+            # `asdict` would corrupt the Counter fields.
             file.write(json.dumps({item.name: getattr(result, item.name) for item in fields(result)}) + "\n")
 
 

@@ -1,8 +1,8 @@
-"""Executes one run: start, faults, heal, quiet, verdict. A run is a pure function of the seed and the options.
+"""Executes one run: start, faults, heal, settle, check. A run is a pure function of the seed and the options.
 
-Phase one is *safety*: clients call while faults happen. Then everything is healed, the clients stop, and phase two is
-*liveness*: within the settle time of the plan membership must be complete and all nodes must hold equal bytes, and stay
-so. The checkers judge the whole history at the end.
+In the *safety* phase, clients call while faults happen. Then all faults are healed and the clients stop. In the
+*liveness* phase, membership must become complete and all nodes must converge to equal bytes within the plan's settle
+time, and stay that way. Finally the checkers examine the whole history.
 """
 
 import gc
@@ -48,11 +48,11 @@ from simulations.world.workloads import Workload
 HURRY_NS: Final = 2 * MILLISECOND_NS
 LARGE: Final = 16
 POLL_NS: Final = 250 * MILLISECOND_NS
-# An operator looks at the warnings of the nodes once in so many polls.
+# Number of polls between two checks of the nodes' warnings by the simulated operator.
 OPERATOR_POLLS: Final = 40
-# Everything must stay well for so long after it first was.
+# How long the mesh must stay healthy after it first recovers.
 STEADY_NS: Final = 3 * SECOND_NS
-# Of the runs that check promises by name.
+# Share of the runs with `--promises` whose only faults are nodes that start with an empty disk.
 ADDITIONS: Final = 0.25
 GC_THRESHOLD: Final = 20_000
 
@@ -84,14 +84,14 @@ class RunOptions:
 
 @dataclass(slots=True, kw_only=True)
 class RunResult:
-    """What became of one run.
+    """The result of one run.
 
     Attributes:
         seed: which run.
         failures: broken promises; empty if all were kept.
         trace_hash: of everything that crossed a boundary of a core.
         virtual_ns: length of the run.
-        events: what the scheduler ran.
+        events: number of scheduler events.
         faults: counts by kind.
         outcomes: counts of calls by outcome.
         reports: what the cores reported, by kind.
@@ -114,7 +114,7 @@ class RunResult:
 
 
 class Run:
-    """One run under way; `simulate` is the way in, scenarios drive it step by step."""
+    """A run in progress. `simulate` executes a whole run; scenarios drive this class step by step."""
 
     def __init__(self, plan: RunPlan, *, observer: Observer | None = None) -> None:
         self.plan = plan
@@ -240,7 +240,7 @@ class Run:
             work.start()
 
     def suffer(self) -> None:
-        """The faulty phase."""
+        """Runs the faulty phase."""
         plan = self.plan
         if self.crowd:
             self.counts["overload"] += 1
@@ -248,7 +248,7 @@ class Run:
             for client in self.crowd:
                 self.scheduler.at(begin_ns, client.start)
                 self.scheduler.at(begin_ns + plan.workload.overload_ns, client.stop)
-        # What these make of a run is no event in it.
+        # These are properties of the plan and not events, so they are counted here.
         self.counts["hot_key"] += plan.workload.keys == 1 and len(plan.workload.mix) == 1
         self.counts["huge_state"] += plan.workload.padding > 0
         self.counts["large_mesh"] += plan.nodes >= LARGE
@@ -273,9 +273,9 @@ class Run:
             work.stop()
 
     def settle(self) -> int | None:
-        """Waits until all is well and stays so; the time that took, or None if it never was.
+        """Waits until the mesh is healthy and stays healthy. Returns the time that took, or None on timeout.
 
-        A node that stayed down is waited for twice: until the others take it for gone, and until it is back.
+        If a node stays down, this waits twice: until its peers consider it gone, and until it has rejoined.
         """
         if self.plan.stays_down:
             if self._await_well() is None:
@@ -292,23 +292,24 @@ class Run:
             if (now_ns - healed_ns) // POLL_NS % OPERATOR_POLLS == 0:
                 self._give_up_lost_disks()
             is_over = well_ns is not None and now_ns - well_ns >= STEADY_NS and not self._unfinished()
-            # To read all states costs more than all else: at the beginning of the steady time, and at its end.
+            # Reading all states is the most expensive check, so do it only at the start and end of the steady period.
             if next(self.unwell(reads_states=well_ns is None or is_over), None) is not None:
                 well_ns = None
             elif well_ns is None:
                 well_ns = now_ns
             elif is_over:
                 self._let_arrive()
-                # Nodes write by themselves, too, as when an entry expires: such a write may be on its way by now.
+                # Nodes also write on their own, for example when an entry expires. Such a write may now be in flight.
                 if self.scheduler.now_ns == now_ns or next(self.unwell(), None) is None:
                     return well_ns - healed_ns
                 well_ns = None
         return None
 
     def _let_arrive(self) -> None:
-        """Nodes tell each other things in peace, too, and a stream may still wait for a segment that a fault took.
+        """Waits for the link queues to drain.
 
-        Then its link is heard again, or ends when it was silent for too long.
+        Nodes exchange messages even when idle, and a stream may still be waiting for a lost segment. The link then
+        either recovers or closes after its idle timeout.
         """
         links = [node.links for node in self.cluster.nodes.values()]
         until_ns = self.scheduler.now_ns + int((self.plan.links.idle_timeout_s + 1) * SECOND_NS)
@@ -318,7 +319,7 @@ class Run:
             self.scheduler.run_until(self.scheduler.now_ns + 10 * MILLISECOND_NS)
 
     def _give_up_lost_disks(self) -> None:
-        """An operator does what the warnings say while majorities wait for disks that will not come back."""
+        """Removes lost voters, as the warnings tell an operator to, if quorums are waiting for their disks."""
         ready = [node for node in self.cluster.nodes.values() if node.is_ready]
         lost = max((node.replica.voter_list().lost for node in ready), key=len, default=frozenset())
         if not lost and ready:
@@ -333,22 +334,22 @@ class Run:
                 place.go_on_without(name)
 
     def _unfinished(self) -> list[str]:
-        """What workloads still wait for once the mesh was well for a while."""
+        """Returns the work that workloads still have outstanding."""
         return [text for work in self.workloads for text in work.unfinished()]
 
     def unwell(self, *, reads_states: bool = True) -> Iterator[str]:
-        """What keeps the mesh from being well, as sentences; what is asked most cheaply comes first."""
+        """Yields the reasons why the mesh is not healthy, cheapest checks first."""
         cluster = self.cluster
         if any(call.outcome is Outcome.OPEN for call in reversed(self.history.calls)):
             yield "a call is not answered"
         yield from stops_answered(self.history, ())
-        # An event that others have overwritten leaves the bytes equal where it never came.
+        # Equal bytes are not enough: a node may lack an event that was later overwritten.
         if not cluster.have_applied_the_same():
             yield "nodes have applied different events"
         yield from unexpected_members(cluster.member_tables(), running=cluster.nodes)
         yield from self._unknown_offers()
         if len(cluster.nodes) == len(cluster.names):
-            # What only a node knows that stays down for now can't be done before it is back.
+            # Work that only a stopped node knows about cannot finish until that node is back.
             for work in self.workloads:
                 yield from work.unwell()
         if not reads_states:
@@ -359,7 +360,7 @@ class Run:
             yield "nodes hold different bytes"
 
     def _unknown_offers(self) -> Iterator[str]:
-        """Calls reach an actor only where its hosts are known."""
+        """Yields the nodes that lack a peer's actor offers and so cannot route calls to that peer."""
         nodes = self.cluster.nodes
         offering = {name for name, node in nodes.items() if node.is_ready and node.engine.hosts}
         for name, node in nodes.items():
@@ -377,7 +378,7 @@ class Run:
             self.cluster.crash(name, wipe=False)
 
     def verdict(self, converged_ns: int | None, *, was_peaceful: bool = False) -> RunResult:
-        """Judges the run; one in which nothing went wrong, by its plan or by hand, has nothing to report either."""
+        """Runs the checkers. With `was_peaceful`, the run had no faults and must also have reported no problems."""
         failures: list[str] = []
         if converged_ns is None:
             within = f"within {self.plan.settle_ns / SECOND_NS:g} s"
@@ -386,7 +387,7 @@ class Run:
         failures += [f"raised: {text}" for text in self.cluster.breakages]
         is_forged = self.plan.hostile is not None and self.plan.hostile.mutate > 0
         if is_forged:
-            # Peers are trusted to say what they did: a message with changed bits may be another truth.
+            # Peers are trusted, so a message with flipped bits may be valid but false.
             failures = [text for text in failures if not may_be_forged(text)]
         finals = self.cluster.final_states()
         self.history.ended_ns = self.scheduler.now_ns
@@ -418,7 +419,7 @@ class Run:
 
 
 def collect_rarely() -> None:
-    """Makes a process ready for runs, as nodes do: what is loaded stays, and the rest has few cycles to look for."""
+    """Tunes the garbage collector as nodes do: freezes loaded objects and collects less often."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD, 20, 50)
@@ -445,9 +446,9 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
         plan = with_list_changes(with_blackbox(plan, draw_blackbox(rng, chosen(options.promises)), rng), rng)
         if streams.stream("plan", "additions").random() < ADDITIONS:
             plan = with_additions(plan)
-    # As nodes have it, or so that threads have much to do: otherwise few entries of a run are that long.
+    # The production threshold, or a low one. Few entries of a run are large enough to be offloaded otherwise.
     bytes_min = streams.stream("plan", "apart").choice((OFFLOAD_BYTES_MIN, 2_000, 300))
-    # As nodes have it, but for runs that wait longer, so that more happens while pushes do.
+    # The production interval, or a longer one so that more happens while pushes wait.
     batch_ns = streams.stream("plan", "gathered").choice((PUSH_BATCH_NS, PUSH_BATCH_NS, 100_000_000))
     replication = replace(plan.replication, offload_bytes_min=bytes_min, push_batch_ns=batch_ns)
     plan = replace(plan, replication=replication)
@@ -474,7 +475,7 @@ def execute(plan: RunPlan, *, observer: Observer | None = None) -> RunResult:
 
 
 def may_be_forged(failure: str) -> bool:
-    """Whether messages with changed bits can explain a failure: no convergence, or a refused actor host.
+    """Whether messages with flipped bits can explain a failure: no convergence, or a refused actor host.
 
     A host that offers an actor of another kind than its peers is refused, and ends. One changed bit is enough for that.
     """

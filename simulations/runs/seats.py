@@ -1,4 +1,4 @@
-"""What the scenarios about new nodes ask for: a seat, that one person has at a time."""
+"""Compare-and-set on a seat that one person holds at a time, for the scenarios about new nodes."""
 
 import asyncio
 from collections.abc import Mapping
@@ -14,12 +14,12 @@ TIMEOUT_S: Final = 5.0
 
 
 def take(mesh: Run, name: str, expected: str | None, person: str) -> Any:
-    """Asks a node for the seat: whether it was given, and whose it is; or the code of the error."""
+    """Requests the seat at a node. Returns whether it was granted and who holds it, or the error code."""
     return take_at_once(mesh, {name: person}, expected)[0]
 
 
 def take_at_once(mesh: Run, people: Mapping[str, str], expected: str | None = None) -> list[Any]:
-    """The same of several nodes at the same moment, each for one person."""
+    """Requests the seat at several nodes at once, each for one person. Returns the results as `take` does."""
 
     async def ask(client: SimulatedMesh, name: str, person: str) -> Any:
         try:

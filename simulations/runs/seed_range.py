@@ -1,4 +1,4 @@
-"""Type of the command line for ranges of seeds, `A:B`."""
+"""Click parameter type for a range of seeds, `A:B`."""
 
 import click
 

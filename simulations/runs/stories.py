@@ -1,4 +1,4 @@
-"""Stories of a client of the SDK, for scenarios: the run goes on until the story has ended."""
+"""Runs an SDK client coroutine (a story) in a scenario, advancing virtual time until it finishes."""
 
 import asyncio
 import random
@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 def play(mesh: Run, story: Callable[[SimulatedMesh], Coroutine[Any, Any, T]]) -> T:
-    """Runs a story in a process of its own: what it returns, or raises."""
+    """Runs a story in its own process and returns its result, or raises its exception."""
     loop = VirtualLoop(  # type: ignore[abstract]  # it has what production uses
         "clients",
         scheduler=mesh.scheduler,

@@ -18,12 +18,12 @@ from simulations.runs.run import RunOptions, RunResult, collect_rarely, plan_of,
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Orders:
-    """What is done with a seed beside running it.
+    """Extra work for each seed.
 
     Attributes:
-        repeat_every: seeds that this divides are run again in another process, and must be the same run; 0 for none.
+        repeat_every: multiples of this number are rerun in another process and must give the same trace; 0 for none.
         traces: folder for the traces of seeds that fail; None writes none.
-        all_traces: also of those that do not fail.
+        all_traces: also write the traces of seeds that pass.
     """
 
     repeat_every: int = 0
@@ -39,17 +39,17 @@ def run_seeds(
     orders: Orders | None = None,
     may_begin: Callable[[], bool] = lambda: True,
 ) -> Iterator[RunResult]:
-    """The results of all seeds, as they come.
+    """Yields the result of each seed as it finishes.
 
-    An interrupt begins no more; the runs under way still end and count before it goes on to the caller. Closing the
-    iterator waits for them too.
+    After an interrupt no more seeds start, but the running seeds finish and are yielded before the interrupt is raised.
+    Closing the iterator also waits for them.
 
     Args:
         seeds: in the order in which they begin; may be endless.
         options: of all runs.
         jobs: how many processes.
-        orders: what else is done with each.
-        may_begin: asked before each; after a no the runs under way still end and count.
+        orders: the extra work for each seed.
+        may_begin: called before each seed. If it returns False, only the running seeds finish.
     """
     orders = orders or Orders()
     waiting = iter(seeds)
@@ -80,7 +80,7 @@ def run_seeds(
 
 
 def attempt(seed: int, options: RunOptions, orders: Orders | None = None) -> RunResult:
-    """One run; what a core raises is a failure of its seed, and not the end of all others."""
+    """Runs one seed. An exception fails that seed and does not stop the others."""
     orders = orders or Orders()
     try:
         result = simulate(seed, options)

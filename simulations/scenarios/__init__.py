@@ -1,6 +1,6 @@
-"""Named regressions: histories that once broke a promise, step by step.
+"""Regression scenarios: scripted histories that once violated a guarantee.
 
-Each is a module with `run() -> list[str]`: sentences about what went wrong, none if all is well.
+Each is a module whose docstring describes the bug, and whose `run() -> list[str]` returns the violations.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,7 @@
-"""Every node restarts while the mesh is split in halves.
+"""Every node restarts while the mesh is partitioned in halves.
 
-Then no node is alone, and none remembers a member on the other side. Only discovery leads there, so discovery has to go
-on after a node has found somebody. When only lonely nodes tried their list of endpoints, the halves stayed apart for
-ever.
+Afterwards no node is alone, and none remembers the other half. Discovery must therefore continue after a node has found
+a peer. When only isolated nodes tried their endpoints, the halves never rejoined.
 """
 
 import contextlib
@@ -13,7 +12,7 @@ from simulations.world.partitions import PARTITIONS
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=4, faulty_ns=0))) as mesh:
         return _restart_split(mesh)
 

@@ -1,8 +1,7 @@
-"""A node announces what it offers while its clock is an hour ahead, loses its disk, and begins anew in a cut.
+"""A node announces its actors with its clock an hour ahead, loses its disk, and restarts in a partition.
 
-By the clock, which decides between announcements, the new announcement is older than that of the earlier run. When
-peers went by the earlier run after the cut, nobody called the node's actors for an hour, and its listeners got no
-messages.
+Announcements are ordered by timestamp, so the new announcement looks older than the previous process's. When peers kept
+the old announcement, the node's actors got no calls and its subscribers no messages for an hour.
 """
 
 import contextlib
@@ -14,7 +13,7 @@ HOUR_MS = 3_600_000
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         return _announce_twice(mesh)
 

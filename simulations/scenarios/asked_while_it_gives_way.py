@@ -1,7 +1,7 @@
-"""A machine that is alone gives a seat to bert, on a slow disk, and meets the mesh in which the seat is anna's.
+"""An isolated node with a slow disk grants a seat to bert, and then meets a mesh in which anna holds it.
 
-It gives way before the seat is on its disk. If what it had under way went on, voters of the mesh would confirm that
-they have the event, though bert's value lost there, and bert would be told that the seat is his.
+It yields before its write is synced. If the pending write continued, the mesh's voters would confirm the event although
+bert's value lost there, and bert would be told that he holds the seat.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         mesh.start()

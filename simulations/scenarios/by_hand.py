@@ -17,9 +17,9 @@ WALL_MS = 1_750_000_000_000
 
 
 class Hand:
-    """Some replicas, all linked to each other; nothing travels unless `deliver` says so.
+    """Fully linked replicas whose messages are delivered only by `deliver`.
 
-    Every group is on disk at once. Time stands still but for `ask`, and where a scenario moves the wall clock on.
+    Disk writes complete at once. Time advances only in `ask`, or if a scenario moves the wall clock.
 
     Args:
         names: of the replicas.
@@ -74,7 +74,7 @@ class Hand:
         self._waiting.pop((source, destination), None)
 
     def ask(self, name: str, peer: str) -> None:
-        """Has one replica ask one peer for a repair in full, as when its link took no pushes."""
+        """Makes a replica request a full repair from a peer, as if their link had refused pushes."""
         replica = self.replicas[name]
         replica.refused(peer, now_ns=self.now_ns)
         while not self.waiting(name, peer):
@@ -88,7 +88,7 @@ class Hand:
         self._flush(name)
 
     def forget(self, name: str) -> None:
-        """Has one replica forget to which entries events belong, as if a limit was hit."""
+        """Trims a replica's event index, as if it had reached its limit."""
         replica = self.replicas[name]
         for shard in replica._systems:
             shard.trim(prefixes(shard.applied))
@@ -121,6 +121,6 @@ class Hand:
                 else:
                     assert isinstance(output, SendTo)
                     if output.payload[1] >= Kind.CONFIRM:
-                        continue  # what levels ask has no part in what is told here
+                        continue  # these scenarios ignore quorum messages
                     self._waiting.setdefault((name, output.peer), []).append(output.payload)
         replica.take_events()

@@ -1,9 +1,9 @@
-"""A node is added to a healthy mesh, or comes back without its disk, and clients call it from its first moment.
+"""A node joins a healthy mesh, or returns without its disk, and is called as soon as it starts.
 
-The mesh has given a seat to anna. Until its first link is up the new node is alone. When it took itself for a majority
-of one, it gave the seat to bert under the latest ballot of all, and that replaced what the others had agreed on.
+Anna holds a seat in the mesh. The new node is alone until its first link is up. When it considered itself a majority of
+one, it granted the seat to bert under the highest ballot, which replaced the mesh's value.
 
-Behind a cut it may do so: nobody tells it of the others. What it agreed on alone gives way when it meets them.
+In a partition it may grant the seat, because it cannot know of the others. That value is discarded when it meets them.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ from simulations.world.partitions import around
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     return [*_call("added"), *_call("without its disk"), *_call("behind a cut")]
 
 

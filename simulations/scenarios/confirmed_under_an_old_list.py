@@ -1,15 +1,15 @@
-"""A write is confirmed by two of three voters, after two more have joined.
+"""Two of three voters confirm a write after two more voters have joined.
 
-D and E are told by B and C what these have, and count from then on: three of five are a majority. A has not heard of
-them, and asks B to confirm v2. If B did, A would have two of three. C, D and E are three of five, know nothing of v2,
-and go on without it. So B answers A once both have the same list.
+D and E catch up from B and C and then count toward quorum, so a majority is three of five. A does not know of them and
+asks B to confirm v2. If B did, A would have two of three, while C, D and E would have three of five and continue
+without v2. So B answers A only once both have the same voter list.
 """
 
 from simulations.blackbox.bare import BareMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = BareMesh(1)
     mesh.write("a", "v1", expected=None)
     mesh.add("d", peers="bc")

@@ -1,8 +1,8 @@
-"""Two machines that were each alone go over to a third one, and are cut off from it just as they take their seats.
+"""Two single-node meshes yield to a third node, and are partitioned from it just as they register as voters.
 
-The third one has not heard of that, and gives a seat to anna as the only voter that it knows of. The two are two of
-three. If they counted from the moment when they gave way, they would give anna's seat to bert. They wait for what the
-third one had when it knew the new list, and their callers are told that no majority is there.
+The third node has not seen their registrations, and grants a seat to anna as the only voter it knows. The other two are
+two of three. If they counted toward quorum as soon as they yielded, they would grant the seat to bert. Instead they
+wait to catch up with what the third node had when it learned the new list, and their callers get no majority.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from simulations.world.partitions import around, between
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         first, *others = cluster.names
@@ -38,7 +38,7 @@ def run() -> list[str]:
 
 
 def _cut_when_seated(mesh: Run, first: str, others: list[str]) -> None:
-    """Cuts each of the others off from the first one before that can hear of its seat."""
+    """Partitions each other node from the first before the first sees its voter registration."""
     left = set(others)
     while left:
         mesh.advance(0.0005)

@@ -1,13 +1,13 @@
-"""An actor's node moves events out of the value that brought them, and dies for good after that write.
+"""An actor's node archives events from the state's tail, and dies permanently after that write.
 
-Written by two commits, the value without the events was at a majority, and the events were nowhere.
+When archiving took two commits, the state without the events reached a majority and the events were lost.
 """
 
 from simulations.blackbox.bare_events import LedgerMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = LedgerMesh(1)
     mesh.emit("a", 16)
     mesh.emit("a", 1)

@@ -1,8 +1,8 @@
-"""Two of five voters lose their disks while a third one is off.
+"""Two of five voters lose their disks while a third is down.
 
-A majority has confirmed a value, and only the node that is off still has it. So nobody may tell a majority's word
-until it is back. When a node counted after it had met one other, the two without their disks vouched for each other,
-and reads at majority had forgotten the value.
+Only the node that is down still has a value that a majority confirmed, so no quorum may form until it is back. When a
+node counted toward quorum after meeting any one peer, the two empty nodes vouched for each other, and majority reads
+lost the value.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from simulations.runs.run import Run
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=5, faulty_ns=0))) as mesh:
         return _lose_disks(mesh)
 

@@ -1,7 +1,7 @@
-"""An actor's node, whose clock is ahead, is cut off, and runs a turn there. The others go on with the actor.
+"""An actor's node runs a turn while partitioned and with its clock ahead. The other nodes take over the actor.
 
-The turn's value loses, and with it the event of the turn. It had been copied beside the state at once, and so under a
-later time than the event that the others have at this place: the history told of a call that was refused.
+The turn's value loses, and its event must lose too. When the event was archived at once, its later timestamp beat the
+majority's event with the same sequence number, and the history showed a refused call.
 """
 
 from simulations.blackbox.bare_events import LedgerMesh
@@ -9,7 +9,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = LedgerMesh(1)
     mesh.nodes["a"].be_ahead(3_600 * SECOND_NS)
     mesh.emit("a", 15)

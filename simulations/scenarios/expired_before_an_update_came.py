@@ -13,7 +13,7 @@ TTL_MS = 1_000
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     hand = Hand("a", "b", options=ReplicationOptions(shards=1))
     hand.update("a", "basket", "ORSet", "add", "milk", ttl_ms=TTL_MS)
     hand.lose("a", "b")
@@ -42,7 +42,7 @@ def run() -> list[str]:
 
 
 def _remove(hand: Hand, name: str) -> None:
-    """Has a node remove what has expired: it is short of memory, since what voters ask does not travel by hand."""
+    """Makes a node remove expired entries by simulating memory pressure, because `Hand` drops voter polls."""
     hand.tick(name)
     hand.replicas[name].relieve()
     hand.tick(name)

@@ -1,7 +1,7 @@
-"""Two new nodes have links to a mesh of three, and are cut off together before they know who votes there.
+"""Two new nodes link to a mesh of three, and are partitioned together before they learn the voter list.
 
-The three go on, and confirm a value. `expected_nodes` is 3, so the new ones are as many as it asks for. When they made
-a voter list of their own, and counted by it, they answered that there is no value.
+The three confirm a value. `expected_nodes` is 3. When the new nodes created their own voter list and formed a quorum
+from it, their majority reads returned no value.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from simulations.runs.run import Run
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     plan = RunPlan(seed=1, nodes=3, faulty_ns=0)
     with contextlib.closing(Run(replace(plan, replication=replace(plan.replication, expected_nodes=3)))) as mesh:
         return _join(mesh)

@@ -1,4 +1,4 @@
-"""The holder of a lock knows all nodes, and the machine that it asked goes off without closing anything.
+"""A lock's holder knows all nodes, and the machine that it uses powers off without closing its connections.
 
 Two of three voters are left, so the lock could be renewed. When the holder waited for the silent machine, and asked it
 again, the lock had expired before its client knew that the machine was gone.
@@ -22,7 +22,7 @@ NODES: Final = 3
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     # Each node in turn: one of them also owns the lock's entry, which the others have to take over in time.
     return [failure for number in range(NODES) for failure in _vanish(number)]
 

@@ -1,7 +1,7 @@
-"""A machine alone gives a seat to anna, invites two others, and is off before they have reached it.
+"""A single node grants a seat to anna, invites two nodes, and goes down before they reach it.
 
-The two find each other. If they founded a mesh of several, the first one would give way to it when it is back, and with
-it anna's seat. So they wait, and their callers are told that no majority is there.
+The two find each other. If they bootstrapped a mesh, the first node would yield to it on its return and lose anna's
+seat. So they wait, and their callers get no majority.
 """
 
 import contextlib
@@ -12,7 +12,7 @@ from simulations.runs.seats import take
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         first, *invited = cluster.names

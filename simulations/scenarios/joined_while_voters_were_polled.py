@@ -1,7 +1,7 @@
-"""A basket is prolonged at a voter that is cut off, and a node joins while the others poll for its removal.
+"""A partitioned voter extends a basket's TTL, and a node joins while the other voters poll to expire it.
 
-The poll waited for as many answers as there were voters at its beginning. The new voter answered in place of the one
-behind the cut, and the basket's content was removed, although that one had prolonged its life by an hour.
+The poll waited for as many responses as there were voters at its start. The new voter's response replaced the
+partitioned voter's, and the basket was removed although its TTL had been extended by an hour.
 """
 
 import contextlib
@@ -17,12 +17,12 @@ from simulations.world.partitions import around
 
 KEY: Final = "basket"
 LIFE_S: Final = 2.0
-# The poll has begun by then, and the link to the voter behind the cut has not ended yet.
+# By then the poll has started, and the link to the partitioned voter has not timed out.
 JOINS_AFTER_S: Final = 3.0
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         mesh.start()

@@ -1,7 +1,7 @@
-"""An actor's node is cut off just before a turn that leaves a call, and the others go on with the actor.
+"""An actor's node is partitioned just before a turn that requests a durable call, and its peers take over.
 
-The turn's value loses, and its caller is told so. The call lay beside the state, from where it came to all nodes after
-the cut: what the turn had asked for was done without it.
+The turn's value loses, and its caller is told so. When the outbox call was stored in a companion entry, it replicated
+after the partition healed and ran although its turn had no effect.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ _LEDGER: Final = ActorAddress(SYSTEM, "ledger-0")
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     plan = with_actors(RunPlan(seed=1, nodes=3, faulty_ns=0), ActorPlan(clients=0, asking=1.0, turns_waiting=0.0))
     with contextlib.closing(Run(plan)) as mesh:
         return _lose(mesh)

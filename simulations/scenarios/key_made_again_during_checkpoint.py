@@ -1,9 +1,9 @@
-"""A key is deleted, forgotten and made again, and the node dies within the next checkpoint.
+"""A key is deleted, trimmed from the index and recreated, and the node crashes during the next checkpoint.
 
-The row of the deleted entry stays on disk until the next checkpoint ends, for the index on disk names its number. Once
-the key was made again under another number, a slice of that checkpoint wrote a second row of the same key, and after a
-crash before the end the node refused its own disk. And a row that stays must not bring back what was deleted: when the
-key is made again after the checkpoint began, the log that tells of the deletion is cut at its end.
+The deleted entry's row stays on disk until that checkpoint ends, because the stored index refers to its number. When
+the key was recreated under another number, the checkpoint wrote a second row for it, and after a crash the node
+rejected its own disk. The old row must also not resurrect deleted data: if the key is recreated after the checkpoint
+began, the log that records the deletion is truncated when the checkpoint ends.
 """
 
 import random
@@ -24,7 +24,7 @@ OPTIONS = ReplicationOptions(
 
 
 class _Node:
-    """A replica without peers. Each update is on disk at once, and after each one it is asked what a crash would do."""
+    """A replica without peers. Each update is synced at once, and then recovery from the disk is checked."""
 
     def __init__(self) -> None:
         self._disk = StoreImage()
@@ -34,7 +34,7 @@ class _Node:
         self.problems: list[str] = []
 
     def update(self, key: EntryKey, operation: str, argument: str) -> bool:
-        """One update in a group of its own; whether a checkpoint has more to write after it."""
+        """Applies one update in its own commit group. Returns True if a checkpoint is still running."""
         self._replica.update(key, [Operation(operation, (argument,))], ticket=None, wall_ms=WALL_MS)
         for output in self._replica.take_outgoing():
             if isinstance(output, Persist):
@@ -51,7 +51,7 @@ class _Node:
             number += 1
 
     def forget(self) -> None:
-        """Lets the index forget by age, and with it entries of which nothing is left."""
+        """Trims the index by age, which also drops empty entries."""
         for _ in range(2):
             self._now_ns += 2 * OPTIONS.index_age_ns
             self._replica.tick(now_ns=self._now_ns, wall_ms=WALL_MS)
@@ -91,7 +91,7 @@ def _forgetful() -> _Node:
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     before = _forgetful()
     before.update(BASKET, "add", "eggs")
     before.write(until_running=True)

@@ -1,15 +1,15 @@
-"""A write that was overtaken behind a cut is the latest one by the clock.
+"""A write that was preempted in a partition has the latest timestamp.
 
-A has written v1, and is cut off. B goes on with v2, which C confirms. Then A writes v3 under its old ballot, and hears
-from nobody until its caller gives up. After the cut all reads show v2; watches and explanations went by the clock, and
-showed v3 until the next write.
+A writes v1 and is partitioned. B writes v2, which C confirms. Then A writes v3 under its old ballot and times out.
+After the partition heals, all reads show v2. When watches and `explain` went by timestamp, they showed v3 until the
+next write.
 """
 
 from simulations.blackbox.bare import BareMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = BareMesh(1)
     mesh.write("a", "v1", expected=None)
     mesh.part("a", "bc")

@@ -14,7 +14,7 @@ LARGE_BYTES = 20_000
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     hand = Hand("a", "b", "c")
     for number in range(LARGE):
         # In the shard of the basket: each shard has a session of its own.

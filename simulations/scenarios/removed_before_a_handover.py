@@ -1,9 +1,8 @@
-"""An addition arrives while a shard is handed over whose sender already knows that the addition was removed.
+"""An addition arrives during a shard transfer whose sender knows that the addition was removed.
 
-C adds milk; A learns of it, removes it, and forgets to which entries the two events belong. B, which has neither, is
-handed the whole shard: it compares entries with A, and both have no basket, so none is sent. Only then the late push of
-C reaches B. The contexts that B takes over at the end say that both events are applied: B has to remove the milk, for
-nothing will ever tell the two apart again but an audit.
+C adds milk. A receives it, removes it and trims both events from its index. B has neither event and gets a shard
+transfer from A. Neither has a basket, so none is sent. Then C's late push reaches B. The contexts that B adopts at the
+end mark both events as applied, so B must remove the milk; otherwise only an audit would find the difference.
 """
 
 from crdtmesh.replication.options import ReplicationOptions
@@ -11,7 +10,7 @@ from simulations.scenarios.by_hand import Hand
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     hand = Hand("a", "b", "c", options=ReplicationOptions(shards=1))
     hand.update("c", "basket", "ORSet", "add", "milk")
     hand.deliver("c", "a")

@@ -1,14 +1,14 @@
-"""An agreed value is removed, and then an older write arrives.
+"""A linearizable register is removed, and then an older write arrives.
 
-C writes v3 behind a cut, which nobody confirms. Meanwhile B removes the value, and is told that it is gone. When the
-cut heals v3 comes to the others. If the removal had left nothing behind, there would be nothing that stands above v3.
+C writes v3 in a partition, unconfirmed. Meanwhile B removes the value, which is acknowledged. When the partition heals,
+v3 reaches the other nodes. Without a tombstone, nothing would outrank v3.
 """
 
 from simulations.blackbox.bare import BareMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = BareMesh(1)
     mesh.write("a", "v1", expected=None)
     mesh.write("c", "v2", expected="v1")

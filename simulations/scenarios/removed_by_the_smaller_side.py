@@ -1,7 +1,7 @@
-"""Two of five nodes are cut off, and their operator takes the others off the voter list, which look dead from there.
+"""Two of five nodes are partitioned, and their operator removes the other three from the voter list.
 
-The larger side goes on, and confirms a value. When a removal asked nobody, the two were a majority of the list that
-they had made, and answered that there is no value.
+The larger side confirms a value. When a removal needed no majority, the two nodes formed a quorum of their own list,
+and their majority reads returned no value.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ from simulations.runs.run import Run
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=5, faulty_ns=0))) as mesh:
         return _remove(mesh)
 

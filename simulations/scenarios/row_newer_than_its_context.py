@@ -1,9 +1,8 @@
-"""An element is removed and added again, and the node dies within the next checkpoint.
+"""An element is removed and added again, and the node crashes during the next checkpoint.
 
-A slice of the checkpoint had written the row of the set, which was then newer than the contexts beside it, so the next
-start applied the log to it once more. That brought the mark of the removal back, and the add behind it, which had taken
-it away the first time, found its own dot there and looked no further: an acknowledged element was gone on this node,
-which had applied the same as the others. Sets that keep marks of removals under names of their own were concerned.
+The checkpoint had written the set's row, which was newer than the stored contexts, so recovery replayed the log onto
+it. That restored the removal's tombstone. The following add found its own dot already present and did not clear the
+tombstone, so this node lost an acknowledged element. This affected sets that store tombstones under separate keys.
 """
 
 import random
@@ -27,7 +26,7 @@ def _started(disk: StoreImage, number: int) -> Replica:
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     disk = StoreImage()
     replica = _started(disk, 1)
     problems = []

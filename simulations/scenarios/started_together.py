@@ -1,6 +1,6 @@
-"""Three new machines are started together, and each is asked for a seat in its first moment.
+"""Three new nodes start together, and each immediately gets a request for the same seat.
 
-When each founded a mesh at once, all three gave the seat away, and two of these answers were wrong a moment later.
+When each node bootstrapped a mesh at once, all three granted the seat, and two of the grants were then lost.
 """
 
 import contextlib
@@ -11,7 +11,7 @@ from simulations.runs.seats import take_at_once
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         mesh.start()
         told = take_at_once(mesh, {name: f"the person at {name}" for name in mesh.cluster.names})

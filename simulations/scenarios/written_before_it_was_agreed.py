@@ -1,15 +1,15 @@
-"""A node takes a write of a plain register, and all others have agreed on the value meanwhile.
+"""A node accepts an ordinary write to a register that the other nodes have made linearizable.
 
-A is cut off when B writes the first agreed value, v1. A knows of nothing, and acknowledges v2 as a plain write, without
-a majority. When the cut heals v1 stands above it, since v2 has no ballot, and v2 was nowhere. So it is made again, by
-agreement, and follows v1.
+A is partitioned when B writes v1, the first value with a ballot. A acknowledges v2 as an ordinary write, without a
+majority. After the partition heals, v1 outranks v2, which has no ballot, so v2 would be lost. It is therefore
+reproposed under a ballot, and follows v1.
 """
 
 from simulations.blackbox.bare import BareMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = BareMesh(1)
     mesh.part("a", "bc")
     mesh.write("b", "v1", expected=None)

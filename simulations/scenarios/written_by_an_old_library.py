@@ -25,7 +25,7 @@ WORDS: Final = [f"{number} " for number in range(2 * MERGED_COUNT + 16)]
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         cluster = mesh.cluster
         mesh.start()

@@ -1,15 +1,15 @@
-"""A node that has seen a write of a later ballot writes on under its own, earlier one.
+"""A node that has seen a write with a higher ballot keeps writing under its own lower ballot.
 
-A, B and C vote on a seat, and their ballots are in the order a, c, b. C writes v3 behind a cut, which nobody confirms.
-B's v4 is confirmed by A. A goes on from v4: its v5 takes the place of v4, and has the lowest ballot of all. When the
-cut heals v3 stands above v5, and v4, which somebody was told of, is nowhere. So A has to take a new ballot first.
+The ballots are in the order a, c, b. C writes v3 in a partition, unconfirmed. B writes v4, which A confirms. A then
+replaces v4 with v5 under the lowest ballot. After the partition heals, v3 outranks v5, and the acknowledged v4 is lost.
+So A must take a new ballot first.
 """
 
 from simulations.blackbox.bare import BareMesh
 
 
 def run() -> list[str]:
-    """What went wrong; nothing if all is well."""
+    """Runs the scenario and returns its violations."""
     mesh = BareMesh(1)
     mesh.write("a", "v1", expected=None)
     mesh.write("c", "v2", expected="v1")

@@ -1,1 +1,7 @@
-"""Simulated world of one run: machines, processes, networks, disks, clocks, and their faults."""
+"""The simulated environment of one run: machines, processes, networks, disks, clocks and their faults.
+
+This is deterministic simulation testing in the style of FoundationDB. Production code runs unchanged on one virtual
+event loop per process. All loops share one scheduler and all randomness comes from the seed, so a run is repeatable.
+
+Read `scheduler` and `loop` first, then `node` (one process), `cluster` (all nodes) and `faults`.
+"""

@@ -13,7 +13,7 @@ _MILLION: Final = 1_000_000
 
 
 class MachineClock:
-    """What one machine takes for the time."""
+    """The clocks of one machine."""
 
     __slots__ = ("_drift_ppm", "_frozen_ms", "_latest_ms", "_offset_ms", "_own_ns", "_scheduler", "_since_ns")
 
@@ -27,7 +27,7 @@ class MachineClock:
         self._latest_ms = 0
 
     def monotonic_ns(self) -> int:
-        """Never goes back."""
+        """Returns the monotonic time, which never decreases."""
         elapsed_ns = self._scheduler.now_ns - self._since_ns
         if self._drift_ppm:
             elapsed_ns += elapsed_ns * self._drift_ppm // _MILLION
@@ -40,19 +40,19 @@ class MachineClock:
         return WALL_BASE_MS + self._offset_ms + self.monotonic_ns() // MILLISECOND_NS
 
     def latest_ms(self) -> int:
-        """The latest that the wall clock has shown so far."""
+        """Returns the highest time that the wall clock has shown so far."""
         self._latest_ms = max(self._latest_ms, self.wall_ms())
         return self._latest_ms
 
     def scheduled_ns(self, own_ns: int) -> int:
-        """When, in the run's time, the monotonic clock shows `own_ns` at the present rate; never too early."""
+        """Returns the scheduler time at which the monotonic clock reaches `own_ns` at its current rate, rounded up."""
         ahead_ns = own_ns - self._own_ns
         if self._drift_ppm:
             ahead_ns = -(-ahead_ns * _MILLION // (_MILLION + self._drift_ppm))
         return self._since_ns + ahead_ns
 
     def drift(self, ppm: int) -> None:
-        """From now on runs this much faster, or slower if negative."""
+        """Makes the clocks run faster by `ppm` parts per million, or slower if it is negative."""
         self._own_ns = self.monotonic_ns()
         self._since_ns = self._scheduler.now_ns
         self._drift_ppm = ppm
@@ -63,7 +63,7 @@ class MachineClock:
         self._offset_ms += delta_ms
 
     def freeze(self) -> None:
-        """The wall clock stands still from now on."""
+        """Stops the wall clock."""
         self._frozen_ms = self.wall_ms()
 
     def set_right(self) -> None:

@@ -1,4 +1,4 @@
-"""Cluster of one run: its machines and processes, and every fault that can be done to them."""
+"""The cluster of one run: its machines and processes, and the faults that can be injected into them."""
 
 import itertools
 import random
@@ -43,29 +43,29 @@ HOST_RESTART_NS_MAX: Final = 2 * SECOND_NS
 # An operator, or a supervisor, restarts a node whose disk failed.
 RESTART_AFTER_FAILURE_NS_MAX: Final = 5 * SECOND_NS
 BACKUP_NS: Final = 20 * SECOND_NS
-# A node that says goodbye stays so long, for the others to hear it.
+# How long a node keeps running after it announces its departure, so that its peers receive the announcement.
 LEAVING_NS: Final = 6 * SECOND_NS
 NODES_MAX: Final = 64
-# When the voter list is to change.
+# Limit on extra nodes, running or missing, in runs that change the voter list.
 GUESTS_MAX: Final = 2
 REMOVED: Final = 0.7
 
 
 class Cluster:
-    """All nodes of one run; a node is down when it has no current run.
+    """All nodes of one run. A node is down if it has no running process.
 
     Attributes:
-        names: of all nodes, up or down.
-        nodes: the current run of each node that is up.
-        off: by machine that has vanished, the paths on which nothing answers.
+        names: names of all nodes, up or down.
+        nodes: the running process of each node that is up.
+        off: for each machine that is switched off, the network paths that are blocked.
         counts: faults that happened, by kind.
-        guests: nodes that came so that the voter list changes.
-        inviters: by node that came by an invitation, who let it in.
+        guests: nodes that were added to change the voter list.
+        inviters: for each node that joined by invitation, the node that admitted it.
         reports: what cores reported, by kind.
-        breakages: what production code raised and nobody caught.
-        history: gets the losses of disks, and when nodes were held up.
-        workloads: clients of other kinds than those of replicated state.
-        readers: of watches.
+        breakages: uncaught exceptions of production code.
+        history: records disk losses and the periods in which nodes were stalled.
+        workloads: the workloads other than the clients of replicated state.
+        readers: clients that watch state.
     """
 
     def __init__(
@@ -132,18 +132,18 @@ class Cluster:
         self._host_numbers = itertools.count()
         scheduler.after(BACKUP_NS, self._back_up)
 
-    # --- what the nodes share
+    # --- shared by all nodes
 
     def endpoint_of(self, name: str) -> Endpoint:
-        """Where a node's gossip port is."""
+        """Returns a node's gossip endpoint."""
         return self._addresses[name]
 
     def name_at(self, endpoint: Endpoint) -> str | None:
-        """Which node has its gossip port there."""
+        """Returns the name of the node with this gossip endpoint, if any."""
         return self._names.get(endpoint)
 
     def candidates(self, name: str) -> list[str]:
-        """Whom discovery finds: the nodes that are up and within reach."""
+        """Returns the nodes that discovery finds: those that are up and reachable in both directions."""
         return [
             other
             for other in self.nodes
@@ -151,27 +151,27 @@ class Cluster:
         ]
 
     def wrote(self, name: str) -> None:
-        """A node handed a group to its disk."""
+        """Called when a node submits a commit group to its disk."""
         self.faults.written(name)
 
     def disk_failed(self, name: str) -> None:
-        """A node is read-only and has to be restarted."""
+        """Schedules the restart of a node that became read-only after a disk failure."""
         delay_ns = self._rng.randint(0, RESTART_AFTER_FAILURE_NS_MAX)
         self.scheduler.after(delay_ns, partial(self._replace, self.nodes.get(name)))
 
     def failed(self, what: str) -> None:
-        """Production code broke a rule of its own: the run has failed."""
+        """Fails the run because production code violated one of its own invariants."""
         self.trace.note("failed", what)
         self.breakages.append(what)
 
     def reported(self, name: str, kind: str, detail: str) -> None:
-        """A core reports something that an operator should see."""
+        """Counts a core's report to the operator."""
         self.reports[kind] += 1
         if not kind.startswith("member."):
             self.trace.note(kind, name, detail)
 
     def most_ms(self) -> int:
-        """The latest that more than half of the wall clocks have shown so far."""
+        """Returns the highest time that more than half of the wall clocks have reached."""
         latest = sorted(machine.clock.latest_ms() for machine in self._machines.values())
         return latest[(len(latest) - 1) // 2]
 
@@ -197,7 +197,7 @@ class Cluster:
     # --- faults of processes
 
     def crash(self, name: str, *, wipe: bool) -> bool:
-        """Ends a node's process without a word; `wipe` loses its disk too."""
+        """Kills a node's process. With `wipe`, its disk is lost too."""
         node = self.nodes.pop(name, None)
         if node is None:
             return False
@@ -218,7 +218,7 @@ class Cluster:
         return True
 
     def switch_off(self, name: str) -> bool:
-        """Ends a node's machine: it closes no connection and refuses none, until the node is started again."""
+        """Powers off a node's machine. Until it restarts, it neither closes nor refuses connections."""
         if name not in self.nodes:
             return False
         self.off[name] = around(name, self.names)
@@ -226,7 +226,7 @@ class Cluster:
         return self.crash(name, wipe=False)
 
     def restart(self, name: str) -> bool:
-        """Starts a node that is down, with whatever its disk holds; one that refuses the disk gets a new one."""
+        """Starts a node that is down from its disk. A node that rejects its disk gets an empty disk."""
         if name in self.nodes or name not in self._machines:
             return False
         self.network.mend(self.off.pop(name, []))
@@ -277,7 +277,7 @@ class Cluster:
         return True
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
-        """Makes every turn of a process' loop take longer for a while."""
+        """Temporarily delays every iteration of a node's event loop."""
         node = self.nodes.get(name)
         if node is None or node.loop.lag_ns:
             return False
@@ -289,7 +289,7 @@ class Cluster:
     # --- faults of machines
 
     def damage(self, name: str, kind: str) -> bool:
-        """Does something to the disk of a node that is down."""
+        """Damages the disk of a node that is down."""
         machine = self._machines[name]
         if kind == "bit_flip":
             is_done = machine.disk.flip_bit()
@@ -298,7 +298,7 @@ class Cluster:
         else:
             is_done = machine.copy_one_of([self._machines[other] for other in self.names if other != name], self._rng)
         if is_done:
-            # What was acknowledged since is gone with the rows.
+            # Writes that were acknowledged on the old disk may be lost.
             self._lost_disks.add(name, self.nodes, now_ns=self.scheduler.now_ns)
             machine.damage = kind
         return is_done
@@ -346,7 +346,7 @@ class Cluster:
     # --- churn
 
     def join(self) -> str | None:
-        """Starts a node that was never there, or one whose name has been there before, at another address."""
+        """Starts a new node at a new address. It may reuse the name of a node that left."""
         if len(self._machines) >= NODES_MAX:
             return None
         if self._left and self._rng.random() < 0.5:
@@ -355,7 +355,7 @@ class Cluster:
         else:
             number = len(self._joined) + len(self._left) + 1
             while (name := f"x{number}.{self.scheduler.now_ns // SECOND_NS}") in {*self._machines, *self._left}:
-                number += 1  # one that leaves in good order is still there, and counted nowhere
+                number += 1  # a node that is leaving gracefully is in neither list
         self._machines[name] = self._new_machine(name)
         self._name_endpoints()
         self._joined.append(name)
@@ -364,7 +364,7 @@ class Cluster:
         return name
 
     def leave(self, rng: random.Random) -> str | None:
-        """Has a node that joined leave for good, with or without a word."""
+        """Permanently removes a node that joined during the run, gracefully or by a crash."""
         running = [name for name in self._joined if name in self.nodes]
         if not running:
             return None
@@ -380,16 +380,16 @@ class Cluster:
         return name
 
     def change_list(self, rng: random.Random) -> tuple[str, str] | None:
-        """Has a node come, or go for good; one that went without a word is taken off the voter list by an operator.
+        """Adds a node, removes an added node, or takes a crashed node off the voter list as an operator would.
 
-        Two at most are there or missed at one time, so that the first ones are a majority whenever they are together.
+        At most two extra nodes are running or missing at a time, so the original nodes together are always a majority.
         """
         running = [name for name in self.nodes if name not in self._joined]
         if not running:
             return None
         place = self.nodes[rng.choice(running)]
         if not set(self._first) <= set(place.replica.voters(SYSTEM)):
-            # With a new node, some of the first ones would be a mesh as large as the one that was expected.
+            # A new node and only some of the original nodes would form a mesh of the expected size.
             return None
         missed = [name for name in place.replica.voters(SYSTEM) if name not in self.names]
         if missed and rng.random() < REMOVED:
@@ -403,7 +403,7 @@ class Cluster:
         return None if left is None else ("node_left", left)
 
     def calm(self) -> None:
-        """Chance faults of wires and disks end, and clocks are set right."""
+        """Ends the random network and disk faults, and corrects the clocks."""
         self.network.shape = PathShape()
         self.links.shape = PathShape()
         self.payload_loss = None
@@ -414,14 +414,14 @@ class Cluster:
             machine.disk.is_full = False
             machine.clock.set_right()
 
-    # --- what it looks like
+    # --- inspection
 
     def member_tables(self) -> dict[str, dict[str, MemberState]]:
-        """By running node, what it believes of each member."""
+        """Returns the membership table of each running node."""
         return {name: node.gossip.table() for name, node in self.nodes.items()}
 
     def digests(self) -> set[tuple[bytes, ...]]:
-        """The different digests that running nodes have, of all systems."""
+        """Returns the distinct digests of the running nodes, each covering all systems."""
         systems = sorted({system for node in self.nodes.values() for system in node.replica.systems()})
         return {tuple(node.replica.digest(system) for system in systems) for node in self.nodes.values()}
 
@@ -431,7 +431,7 @@ class Cluster:
         return all(each == applied[0] for each in applied)
 
     def all_reports(self) -> Counter[str]:
-        """What cores reported, those of the runs under way included."""
+        """Returns the counts of all core reports, including those of running processes."""
         total = Counter(self.reports)
         for node in self.nodes.values():
             total.update(node.counted())
@@ -442,13 +442,13 @@ class Cluster:
         return sum(machine.starts for machine in self._machines.values())
 
     def final_states(self) -> list[FinalState]:
-        """What each running node holds."""
+        """Returns the state of each running node."""
         return [node.final_state() for node in self.nodes.values()]
 
     # --- inside
 
     def _durability(self, key: EntryKey) -> int:
-        """The interval of an entry's mode."""
+        """Returns the sync interval of an entry's durability mode."""
         return (self._rules.of(key) if is_brief(key) else None) or SYNC_MS
 
     def _new_machine(self, name: str) -> Machine:
@@ -463,7 +463,7 @@ class Cluster:
 
     def _name_endpoints(self) -> None:
         self._names = {machine.endpoint: name for name, machine in self._machines.items()}
-        # What nodes that are gone had sent may still arrive.
+        # Keep old addresses, because packets from departed nodes may still arrive.
         self._addresses |= {name: machine.endpoint for name, machine in self._machines.items()}
 
     def _lose_disk(self, name: str) -> None:
@@ -475,7 +475,7 @@ class Cluster:
         self.history.held_up.append((name, self.scheduler.now_ns, self.scheduler.now_ns + duration_ns))
 
     def _back_up(self) -> None:
-        """An operator copies the data directories away now and then."""
+        """Backs up all data directories periodically."""
         for machine in self._machines.values():
             machine.back_up()
         self.scheduler.after(BACKUP_NS, self._back_up)
@@ -485,10 +485,10 @@ class Cluster:
             self.restart(node.name)
 
     def _retire(self, name: str) -> None:
-        """A node is gone for good; what only its disk had is gone too."""
+        """Removes a node permanently. Data that only its disk held is lost."""
         was_running = self.crash(name, wipe=True)
         if name not in self.names:
-            if not was_running:  # it crashed on its way out
+            if not was_running:  # it crashed while leaving
                 self._lose_disk(name)
             del self._machines[name]
             self._name_endpoints()

@@ -1,4 +1,4 @@
-"""Edge of one node without gRPC: the production servicers of `State` and `Actors`, with messages of the wire.
+"""A node's edge without gRPC: the production servicers of `State` and `Actors`, called with protobuf messages.
 
 gRPC's core can't run in virtual time. Here a call is a task of the node's loop, and its deadline cancels it, as gRPC
 does when a client has stopped waiting.
@@ -45,47 +45,47 @@ class Aborted(Exception):
 
     @property
     def reason(self) -> str:
-        """The code, as the other calls have it, and the words."""
+        """The error code, spelled as for other calls, and the message."""
         return f"{dict(self.trailers).get(ERROR_TRAILER, '').upper()}: {self.details}"
 
 
 class EdgeContext:
-    """What the servicer may ask of gRPC."""
+    """The part of gRPC's servicer context that the servicers use."""
 
     def __init__(self, time_remaining: Callable[[], float | None] = lambda: None) -> None:
         self.time_remaining = time_remaining
 
     async def write(self, message: Any) -> None:
-        """Only a stream has somebody to write to."""
+        """Raises, because only streaming calls can be written to."""
         raise AssertionError(f"written to a call without a stream: {message!r:.64}")
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str]]) -> None:
-        """Nothing reads it."""
+        """Ignores the metadata."""
 
     async def abort(self, code: Any, details: str = "", trailing_metadata: Sequence[tuple[str, str]] = ()) -> None:
         """Ends the call."""
         raise Aborted(code, details, trailing_metadata)
 
     def set_trailing_metadata(self, trailing_metadata: Sequence[tuple[str, str]]) -> None:
-        """Nothing reads it."""
+        """Ignores the metadata."""
 
 
 class LabelledCalls(PendingCalls):
-    """The edge's calls in flight; their updates can be told by the recorder."""
+    """The edge's pending calls, with each update labelled so that the recorder can attribute it to its call."""
 
     async def update(self, update: Update) -> Reply | CallFailure:
-        """Passes an update on with its call."""
+        """Labels an update with its call and forwards it."""
         call = SERVED.get()
         assert call is not None
         return await super().update(update.doing([(update.key, label(call, update.operations)), *update.others]))
 
 
 class Edge:
-    """The service of one run of a node.
+    """The servicers of one node process.
 
     Attributes:
-        servicer: of `State`.
-        actors: of `Actors`.
+        servicer: the `State` servicer.
+        actors: the `Actors` servicer.
     """
 
     def __init__(self, engine: Engine, *, scheduler: Scheduler) -> None:
@@ -94,15 +94,15 @@ class Edge:
         self._scheduler = scheduler
         pending = LabelledCalls(engine)
         self.servicer = StateServicer(engine, pending, system=SYSTEM)
-        # Only its `List` reads the directory, which nobody asks here.
+        # Only `List` reads the directory, and the simulator never calls it.
         self.actors = ActorsServicer(engine, pending, Announcements(""), system=SYSTEM, access=Access(SYSTEM))
 
     async def serve(self, call: Call) -> None:
-        """Serves a call, and fills in what it was answered.
+        """Serves a call and records the response in it.
 
         Raises:
-            Aborted: it was answered with a status.
-            TimeoutError: its client no longer waits.
+            Aborted: the response was an error status.
+            TimeoutError: the client's deadline passed.
         """
         SERVED.set(call)
         due_ns = self._scheduler.now_ns + call.timeout_ns
@@ -139,15 +139,15 @@ class Edge:
         try:
             call.token = (await self.servicer.Delete(request, context)).token
         finally:
-            call.operations = asked  # judged by what a deletion means, and not by how the node goes about it
+            call.operations = asked  # check the meaning of a deletion, not the node's implementation
 
     async def _remove(self, call: Call, context: EdgeContext) -> None:
-        """Deletes the actor, with all that is kept of it."""
+        """Deletes the actor and all its stored data."""
         asked, visible = call.operations, seen_by(self._replica, call.key)
         request = actors_pb2.DeleteActorsRequest(actors=[actor_pb2.ActorId(system=call.key.system, name=call.key.key)])
         try:
             await self.actors.Delete(request, context)
-            # Where nothing is found, no update tells the recorder what was seen.
+            # If nothing was found, there is no update that would tell the recorder what the call saw.
             if not call.ran_on and self._replica.recorder is not None:
                 self._replica.recorder.found_nothing(call, visible)
         finally:

@@ -1,7 +1,7 @@
 """Fault injector: spreads the faults of a plan over the faulty phase, and heals them at its end.
 
-Packets and disks have chance faults of their own (`network`, `storage`); this module does what happens to nodes,
-clocks and cuts. Every fault that happened is counted by its kind. A fault that finds nothing to act on is not counted.
+Random packet and disk faults are in `network` and `storage`. This module injects node faults, clock faults and
+partitions. Faults are counted by kind, except those that found nothing to act on.
 """
 
 import random
@@ -18,10 +18,10 @@ from simulations.world.trace import Trace
 
 # What matters about a crash mostly happens within milliseconds of a write, so half of the crashes wait for one.
 CRASHES_AT_WRITE: Final = 0.5
-# Within an ordinary sync, or long enough that others read what a slow one has not kept yet.
+# The crash comes either within a normal sync, or late enough for peers to read data that a slow sync has not stored.
 CRASH_AFTER_WRITE_NS_MAX: Final = (10 * MILLISECOND_NS, SECOND_NS)
 CRASHES_OF_EACH: Final = 0.05
-# Of the crashes that keep their disk, so many come back with something wrong about it.
+# Share of the crashes without disk loss after which the disk is damaged.
 DISK_DAMAGES: Final = 0.1
 DAMAGES: Final = ("bit_flip", "backup_restored", "directory_copied")
 NAMES_MOVED: Final = 0.1
@@ -29,33 +29,33 @@ CLOCK_JUMP_MS_MAX: Final = 3_600_000
 DRIFT_PPM_MAX: Final = 50_000
 STALL_NS_MAX: Final = 3 * SECOND_NS
 SLOW_LAG_NS_MAX: Final = 20 * MILLISECOND_NS
-# A turn that leaves several things writes them in so many commits at most.
+# The most commits that a turn with several effects needs.
 COMMITS_OF_A_TURN: Final = 4
 FLAPS_MAX: Final = 10
 LEAVES: Final = 0.7
 ADDED: Final = 0.5
 STAY_NS_MAX: Final = 20 * SECOND_NS
-# Long enough for silent links to end, or not.
+# Some outages last longer than the idle timeout of links, and some do not.
 OFF_NS_MAX: Final = 40 * SECOND_NS
-# Others take a node for dead after some 7 s, and go on with its actors.
+# Peers declare a node dead after about 7 s and take over its actors.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
 
 
 class FaultTarget(Protocol):
-    """The mesh, as faults see it. Methods answer whether there was anything to do."""
+    """The mesh as the injector sees it. Methods return whether the fault could be applied."""
 
     @property
     def names(self) -> Sequence[str]:
-        """Of all nodes, up or down."""
+        """Names of all nodes, up or down."""
         ...
 
     def crash(self, name: str, *, wipe: bool) -> bool:
-        """Ends a node's process without a word; `wipe` loses its disk too."""
+        """Kills a node's process. With `wipe`, its disk is lost too."""
         ...
 
     def switch_off(self, name: str) -> bool:
-        """Ends a node's machine: it closes no connection and refuses none, until the node is started again."""
+        """Powers off a node's machine. Until it restarts, it neither closes nor refuses connections."""
         ...
 
     def restart(self, name: str) -> bool:
@@ -63,7 +63,7 @@ class FaultTarget(Protocol):
         ...
 
     def damage(self, name: str, kind: str) -> bool:
-        """Does something to the disk of a node that is down; see `DAMAGES`."""
+        """Damages the disk of a node that is down; see `DAMAGES`."""
         ...
 
     def move(self, name: str) -> bool:
@@ -79,7 +79,7 @@ class FaultTarget(Protocol):
         ...
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
-        """Makes every turn of a process' loop take longer for a while."""
+        """Temporarily delays every iteration of a node's event loop."""
         ...
 
     def fill_disk(self, name: str, duration_ns: int) -> bool:
@@ -103,15 +103,15 @@ class FaultTarget(Protocol):
         ...
 
     def join(self) -> str | None:
-        """Starts a node that was never there; its name, or None if there are enough."""
+        """Starts a new node. Returns its name, or None if the node limit is reached."""
         ...
 
     def leave(self, rng: random.Random) -> str | None:
-        """Has a node that joined leave for good, with or without a word; its name, or None."""
+        """Permanently removes a node that joined, gracefully or by a crash. Returns its name, or None."""
         ...
 
     def change_list(self, rng: random.Random) -> tuple[str, str] | None:
-        """Has the voter list get longer or shorter by one node: what happens to it, and its name."""
+        """Changes the mesh by one voter. Returns the kind of change and the node's name, or None."""
         ...
 
 
@@ -142,12 +142,12 @@ class FaultInjector:
         self._counts = counts
         self._trace = trace
         self._is_healed = False
-        # Nodes that end when they have handed so many more groups to their disk.
+        # For each node that is to be killed, the number of commit groups that it submits first.
         self._last_commits: dict[str, int] = {}
         self._cuts: list[list[Path]] = []
 
     def schedule(self, *, until_ns: int) -> None:
-        """Draws the time of every fault; all lie before `until_ns`."""
+        """Schedules every fault at a random time before `until_ns`."""
         plan = self._plan
         for count, action in (
             (plan.partitions, self._partition),
@@ -178,7 +178,7 @@ class FaultInjector:
             self._scheduler.at(at_ns, partial(self._unless_healed, self._add))
 
     def written(self, name: str) -> None:
-        """A node handed a group to its disk."""
+        """Called when a node submits a commit group to its disk."""
         if name in self._last_commits:
             self._last_commits[name] -= 1
             if not self._last_commits[name]:
@@ -190,7 +190,7 @@ class FaultInjector:
             self._scheduler.after(delay_ns, partial(self._crash_now, name, wipe=wipe))
 
     def heal(self, names: Sequence[str]) -> None:
-        """Ends every fault: cuts are mended and the named nodes start if they are down. Pauses end by themselves."""
+        """Heals all partitions and starts the named nodes if they are down. Pauses end by themselves."""
         self._is_healed = True
         self.armed.clear()
         self._last_commits.clear()
@@ -200,7 +200,7 @@ class FaultInjector:
         for name in names:
             self._restart(name)
 
-    # --- cuts
+    # --- partitions
 
     def _partition(self) -> None:
         kind = self._rng.choice(sorted(PARTITIONS))
@@ -211,7 +211,7 @@ class FaultInjector:
             self._cut_for(paths, self._rng.randint(SECOND_NS, max(SECOND_NS, self._plan.partition_ns_max)))
 
     def _flap(self) -> None:
-        """One cut that comes and goes."""
+        """Repeatedly starts and heals one partition."""
         paths = halves(self._shuffled())
         self._happened("partition_flapping", "")
         at_ns = 0
@@ -221,7 +221,7 @@ class FaultInjector:
             at_ns += length_ns + self._rng.randint(100 * MILLISECOND_NS, 2 * SECOND_NS)
 
     def _swizzle(self) -> None:
-        """Some nodes are cut off one after the other, and come back in another order."""
+        """Isolates some nodes one after another, and reconnects them in a random order."""
         names = self._shuffled()
         chosen = names[: self._rng.randint(1, len(names))]
         step_ns = self._rng.randint(100 * MILLISECOND_NS, 2 * SECOND_NS)
@@ -234,7 +234,7 @@ class FaultInjector:
             self._scheduler.after(start * step_ns, partial(self._unless_healed, cut))
 
     def _take_over(self) -> None:
-        """One node is cut off until the others have gone on without it; then it is back, with the calls it had."""
+        """Isolates a node until its peers have taken over, then reconnects it with its calls still pending."""
         name, *_ = names = self._shuffled()
         self._happened("partition_takeover", name)
         length_ns = self._rng.randint(TAKEOVER_NS_MIN, TAKEOVER_NS_MAX)
@@ -248,7 +248,7 @@ class FaultInjector:
             self._happened(*change)
 
     def _cut_for(self, paths: list[Path], duration_ns: int) -> None:
-        cut = list(paths)  # a list of its own: `_cuts` tells them apart
+        cut = list(paths)  # copied, because `_cuts` compares by identity
         self._network.cut(cut)
         self._cuts.append(cut)
         self._scheduler.after(duration_ns, partial(self._mend, cut))
@@ -305,7 +305,7 @@ class FaultInjector:
             self._scheduler.after(delay_ns, partial(self._unless_healed, partial(self._restart, name)))
 
     def _add(self) -> None:
-        """A node comes with an empty disk, while all others are there."""
+        """Adds a node with an empty disk: a new node, or an existing node that loses its disk."""
         if self._rng.random() < ADDED:
             self._if_done("node_joined", "", self._target.join() is not None)
             return
@@ -316,7 +316,7 @@ class FaultInjector:
             self._scheduler.after(delay_ns, partial(self._restart, name))
 
     def _kill(self) -> None:
-        """A node ends with one commit on its disk, and the next one on its way there."""
+        """Kills a node between two commits, with one on disk and the next in flight."""
         self._last_commits[self._rng.choice(self._target.names)] = self._rng.randint(1, COMMITS_OF_A_TURN)
 
     def _restart(self, name: str) -> None:
@@ -333,7 +333,7 @@ class FaultInjector:
         self._if_done("pause", name, self._target.pause(name, duration_ns))
 
     def _stall(self) -> None:
-        """The loop is held up, as by a callback that computes."""
+        """Blocks a node's event loop, as a CPU-bound callback would."""
         name = self._rng.choice(self._target.names)
         duration_ns = self._rng.randint(50 * MILLISECOND_NS, STALL_NS_MAX)
         self._if_done("loop_stall", name, self._target.pause(name, duration_ns))
@@ -371,7 +371,7 @@ class FaultInjector:
         self._if_done("link_reset", "", self._target.reset_link(self._rng))
 
     def _join(self) -> None:
-        """A new node comes; most go again, and some of the names come back."""
+        """Adds a node. Usually it leaves again, and sometimes its name is reused."""
         name = self._target.join()
         self._if_done("node_joined", name or "", name is not None)
         for action in (self._leave, self._join):

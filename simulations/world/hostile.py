@@ -1,7 +1,7 @@
-"""Byzantine peer: sends old messages again, noise, and messages with changed bits.
+"""Byzantine peer: replays old messages, and sends garbage and messages with flipped bits.
 
-It speaks on the links, past the session: what it sends has the name of a node that has a link. Peers are trusted to
-say what they did, so a message with changed bits may be another truth; then only what no message may do is judged.
+It injects messages behind the session layer, under the name of a linked node. Peers are trusted, so a message with
+flipped bits may be valid but false. Runs with such messages check only the invariants that hold for any input.
 """
 
 import random
@@ -16,11 +16,11 @@ REMEMBERED: Final = 64
 NOISE_BYTES_MAX: Final = 200
 
 Receive = Callable[[str, Channel, bytes], None]
-"""Takes a message: from whom, on which channel, what."""
+"""Receives a message: sender, channel, payload."""
 
 
 class Hostile:
-    """What goes wrong on the links of one run, on purpose."""
+    """Injects hostile messages into the links of one run."""
 
     def __init__(self, plan: HostilePlan, *, rng: random.Random, counts: Counter[str]) -> None:
         self._plan = plan
@@ -30,11 +30,11 @@ class Hostile:
         self._old: dict[str, deque[tuple[str, Channel, bytes]]] = {}
 
     def calm(self) -> None:
-        """The hostile peer is gone."""
+        """Stops the injection."""
         self._is_calm = True
 
     def passed(self, name: str, peer: str, channel: Channel, payload: bytes, receive: Receive) -> None:
-        """A message reached a node; others may follow it."""
+        """Called after a node received a message. May inject further messages."""
         if self._is_calm or channel not in (Channel.REPLICATION, Channel.REPAIR):
             return
         rng, plan = self._rng, self._plan

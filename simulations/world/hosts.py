@@ -1,8 +1,8 @@
-"""Actor hosts: the SDK's host session and handlers in a process of their own, joined to their node by a memory stream.
+"""Actor hosts: the SDK's host session and handlers in a separate process, connected to the node by a memory stream.
 
-Both ends are production code, the SDK's `HostSession` here and the edge's `HostStream` in the node; messages pass as
-bytes. Only gRPC is left out, because its core can't run in virtual time. The handler does to the state what the caller
-asked for; now and then it waits, or fails after it has changed its state.
+Both ends are production code (the SDK's `HostSession` and the edge's `HostStream`), and messages pass as bytes. Only
+gRPC is left out, because its core can't run in virtual time. The handler applies the caller's operations to the state.
+It sometimes waits first, or fails after changing the state.
 """
 
 import asyncio
@@ -34,17 +34,17 @@ from simulations.world.loop import VirtualLoop
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 APPLY: Final = "apply"
-"""The action: does to the state what the payload says."""
+"""The action that applies the operations in its payload to the state."""
 
 CALL_LABEL: Final = "call"
-"""The metadata entry that tells the recorder which call a turn is."""
+"""The metadata key that tells the recorder which call a turn belongs to."""
 
-# A message through a Unix socket between two processes.
+# Maximum latency of a message over a Unix socket.
 STREAM_NS_MAX: Final = MILLISECOND_NS // 2
 
 
 class HandlerFailed(Exception):
-    """What the handler raises when it is drawn to."""
+    """The handler's injected failure."""
 
 
 class Handler:
@@ -56,7 +56,7 @@ class Handler:
 
     @action(name=APPLY)
     async def apply(self, ctx: Context[Any], data: bytes) -> None:
-        """Waits or not, then does what is asked."""
+        """Applies the requested operations, sometimes after a delay and sometimes failing afterwards."""
         plan, rng = self._plan, self._rng
         if rng.random() < plan.turns_waiting:
             await asyncio.sleep(rng.randint(0, plan.handler_ns_max) / SECOND_NS)
@@ -68,7 +68,7 @@ class Handler:
 
 
 def perform(state: LiveState, operation: Operation) -> None:
-    """Does an operation to a live object; one that finds nothing to remove does nothing."""
+    """Applies an operation to a live object. Removing a missing item is a no-op."""
     name, arguments = operation.name, operation.arguments
     while isinstance(state, MixedMap) and name == "update":
         state = state[str(arguments[0]), live_type(str(arguments[1]))]
@@ -109,7 +109,7 @@ class Pipe:
 
 
 class _NodeEnd:
-    """What the edge sees of the stream: requests to read, a context to write to."""
+    """The node's end of the stream: an iterator of requests and a context to write to."""
 
     def __init__(self, requests: Pipe, responses: Pipe) -> None:
         self._requests = requests
@@ -119,14 +119,14 @@ class _NodeEnd:
         self._responses.put(message.SerializeToString())
 
     async def send_initial_metadata(self, initial_metadata: Any) -> None:
-        """Nothing reads it."""
+        """Ignores the metadata."""
 
     async def abort(self, code: Any, details: str = "", trailing_metadata: Any = ()) -> None:
         del trailing_metadata
         raise AssertionError(f"the node aborted a host's stream: {code}: {details}")
 
     def set_trailing_metadata(self, trailing_metadata: Any) -> None:
-        """Nothing reads it."""
+        """Ignores the metadata."""
 
     def time_remaining(self) -> float | None:
         return None
@@ -147,7 +147,7 @@ class _HostEnd:
         return lambda: self
 
     def unary_unary(self, *_: Any, **__: Any) -> Callable[..., Awaitable[OpenShortcutResponse]]:
-        """The one such call of a host asks for a way past gRPC; a simulated node offers none."""
+        """Serves `OpenShortcut`, a host's only unary call. A simulated node offers no shortcut."""
 
         async def offer(request: Any) -> OpenShortcutResponse:
             del request
@@ -170,7 +170,7 @@ class _HostEnd:
 
 
 class RecordedHostStream(HostStream):
-    """The node's side of a host, which notes what call each turn is."""
+    """The node's side of a host stream, which records the call that each turn belongs to."""
 
     turned: Callable[[int, int], None]
 
@@ -183,13 +183,13 @@ class RecordedHostStream(HostStream):
 
 
 class HostProcess:
-    """One run of an actor host.
+    """One actor host process.
 
     Args:
-        loop: of the host's process.
-        node_loop: of the node's.
-        engine: of the node.
-        turned: told which call a turn is, when it is handed out.
+        loop: the host's event loop.
+        node_loop: the node's event loop.
+        engine: the node's engine.
+        turned: called with the turn and its call number when a turn is sent to the host.
     """
 
     def __init__(

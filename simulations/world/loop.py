@@ -1,11 +1,11 @@
 """Asyncio event loop in virtual time, one for each simulated process.
 
-Production code that wants a loop (links, engine, actor hosts and their handlers) runs on it unchanged. All loops of a
-run share one scheduler, so exactly one callback of the whole mesh runs at a time, and the order is the seed's.
+Production code that needs a loop (links, engine, actor hosts and their handlers) runs on it unchanged. All loops of a
+run share one scheduler, so only one callback in the mesh runs at a time, in an order that the seed determines.
 
-A process that has nothing to do wakes a moment after something came in, and takes everything that came in meanwhile
-with it: as a busy loop does, and as group commit needs. A stopped process runs nothing, and what comes in waits; a
-killed one loses it. Only what production uses of the loop's interface is here; anything else raises.
+An idle process wakes shortly after an input and handles everything that has arrived by then. A busy real loop batches
+in the same way, and group commit depends on it. A stopped process queues its inputs, and a killed process loses them.
+Only the loop methods that production uses are implemented; the others raise.
 """
 
 import asyncio
@@ -23,26 +23,26 @@ from typing import Any, Final, Protocol
 from simulations.world.clocks import MachineClock
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
-# How long after an input a process that was idle takes it up.
+# Maximum delay before an idle process handles an input.
 WAKE_NS_MAX: Final = MILLISECOND_NS
-# What a worker thread takes for one thing, at most: long enough for much to change meanwhile.
+# Maximum duration of a job in a worker thread. Long enough for much to change meanwhile.
 WORK_S_MAX: Final = 0.1
 # Ended tasks are forgotten when the list of tasks has grown to this.
 TASKS_KEPT_MIN: Final = 64
-# One that awaits something while it is closed has to be closed again; deeper nesting than this is nowhere.
+# A coroutine that awaits while it is being closed must be closed again. No code nests deeper than this.
 CLOSES_MAX: Final = 16
 
 
 class Connected(Protocol):
-    """A connection whose protocol is still to come."""
+    """A connection that has no protocol yet."""
 
     def attach(self, protocol: asyncio.Protocol) -> None:
-        """Gives it its protocol."""
+        """Attaches the protocol."""
         ...
 
 
 class Wires(Protocol):
-    """What connects the loops of one run."""
+    """The network that connects the loops of one run."""
 
     async def connect(self, loop: "VirtualLoop", host: str) -> "Connected":
         """Dials; see `asyncio.loop.sock_connect`."""
@@ -54,12 +54,12 @@ class Wires(Protocol):
 
 
 class Due(asyncio.TimerHandle):
-    """What a loop is to call, soon or at an instant, without what asyncio's own handles keep for their debug mode.
+    """A scheduled callback. Unlike asyncio's handles, it keeps no debug information.
 
     Attributes:
         callback: None once it is cancelled.
-        args: of the callback.
-        context: that it runs in.
+        args: the callback's arguments.
+        context: the context that the callback runs in.
     """
 
     __slots__ = ("args", "callback", "context")
@@ -77,7 +77,7 @@ class Due(asyncio.TimerHandle):
         self._when = when
 
     def cancel(self) -> None:
-        """Has nothing called; its time still comes, and passes."""
+        """Cancels the callback. The scheduler's event remains and does nothing."""
         self.callback = None
         self.args = ()
 
@@ -87,18 +87,18 @@ class Due(asyncio.TimerHandle):
 
 
 class VirtualLoop(asyncio.AbstractEventLoop):
-    """One process.
+    """The event loop of one simulated process.
 
     Args:
         name: of the process, for messages.
         scheduler: virtual time.
         clock: of the machine.
-        rng: for the length of naps.
-        failed: told of an exception that nobody caught; that fails the run.
-        wires: for connections; None for a process without.
+        rng: draws wake-up delays.
+        failed: called for an uncaught exception, which fails the run.
+        wires: the network, or None for a process that makes no connections.
 
     Attributes:
-        lag_ns: how much longer every turn of the loop takes: a slow machine.
+        lag_ns: extra duration of every loop iteration, which simulates a slow machine.
     """
 
     def __init__(
@@ -127,7 +127,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self._stops = 0
         self._worked_until_s = 0.0
 
-    # --- life
+    # --- lifecycle
 
     @property
     def is_gone(self) -> bool:
@@ -136,22 +136,22 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the process does nothing at the moment."""
+        """Whether the process is paused."""
         return self._stops > 0
 
     def stop_for(self, duration_ns: int) -> None:
-        """Does nothing for a while. Stops may overlap."""
+        """Pauses the process. Pauses may overlap."""
         self._stops += 1
         self._scheduler.after(duration_ns, self._continue)
 
     def kill(self) -> None:
-        """Ends at once. Coroutines are closed, so that nothing of them runs at some later time."""
+        """Kills the process. Its coroutines are closed now, so that none of their code runs later."""
         self._is_gone = True
         self._ready.clear()
         running = events._get_running_loop()
         events._set_running_loop(self)
         try:
-            while self._tasks:  # what is closed may begin others
+            while self._tasks:  # closing a task may start others
                 tasks, self._tasks = self._tasks, []
                 for task in tasks:
                     if not task.done():
@@ -171,7 +171,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def call_soon(  # type: ignore[override]  # typeshed ties the arguments to the callback
         self, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.Handle:
-        """Runs a callback in the next turn."""
+        """Runs a callback in the next loop iteration."""
         due = Due(callback, args, context)
         if not self._is_gone:
             self._ready.append(due)
@@ -219,9 +219,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def run_in_executor(  # type: ignore[override]  # typeshed ties the arguments to the callback
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
-        """What a thread would do is done in a turn of its own: others come before it, and runs repeat.
+        """Runs the function in a later loop iteration instead of a thread, which keeps runs repeatable.
 
-        An executor is taken for the one worker of a node: it takes its time, and does one thing after the other.
+        An explicit executor stands for the node's single worker thread: its jobs take time and run in order.
         """
         done = self.create_future()
 
@@ -269,15 +269,15 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return self._wires.listen(self, protocol_factory, host, port)
 
     def get_debug(self) -> bool:
-        """Never."""
+        """Returns False."""
         return False
 
     def is_running(self) -> bool:
-        """Until it is killed."""
+        """Returns True until the process is killed."""
         return not self._is_gone
 
     def is_closed(self) -> bool:
-        """Once it is killed."""
+        """Returns True once the process is killed."""
         return self._is_gone
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
@@ -303,9 +303,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
             self._scheduler.after(self.lag_ns, self._turn)
 
     def _turn(self) -> None:
-        """Runs what is ready now, and then what became ready meanwhile, in turns."""
+        """Runs loop iterations until nothing is ready or another event is due."""
         if self._is_gone or self._stops:
-            return  # of a stopped one it is still due: `_continue` sees to it
+            return  # if stopped, `_continue` runs the iteration that is due
         ready = self._ready
         events._set_running_loop(self)
         try:
@@ -320,7 +320,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                         if self._is_gone:
                             return
                 if ready and (self.lag_ns or self._stops or self._scheduler.is_due):
-                    break  # else nothing happens before the next turn of this loop
+                    break  # otherwise nothing can happen before this loop's next iteration
         finally:
             events._set_running_loop(None)
         self._is_due = bool(ready)
@@ -338,9 +338,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
 
 def _take_exceptions(task: asyncio.Task[Any]) -> None:
-    """Takes those that a task would have taken had it lived on; `gather` does so when the last of its tasks has ended.
+    """Retrieves the exceptions that a killed task would have retrieved later, as `gather` does when its tasks end.
 
-    What is left is reported: nobody was waiting for it.
+    Any other exception is still reported, because nothing was waiting for it.
     """
     awaited = task._fut_waiter  # type: ignore[attr-defined]
     for future in (awaited, *getattr(awaited, "_children", ())):
@@ -349,7 +349,7 @@ def _take_exceptions(task: asyncio.Task[Any]) -> None:
 
 
 def _close(task: asyncio.Task[Any]) -> None:
-    """Closes a coroutine to its end; what is left would go on whenever its memory is freed."""
+    """Closes a coroutine completely. Otherwise its remaining code would run when it is garbage-collected."""
     for _ in range(CLOSES_MAX):
         with contextlib.suppress(RuntimeError):
             task.get_coro().close()

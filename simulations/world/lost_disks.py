@@ -1,4 +1,4 @@
-"""Which disks are lost, and not made up for yet."""
+"""Tracks lost disks until their nodes have caught up again."""
 
 from collections.abc import Mapping
 
@@ -7,10 +7,10 @@ from simulations.world.node import SimulatedNode
 
 
 class LostDisks:
-    """Tells the history of each loss, and which other disks still were lost then.
+    """Records each disk loss in the history, with the other disks that were still lost at that time.
 
-    A disk is made up for when its node has caught up. One that is down counts as lost: what it had caught up with may
-    not have been on its disk.
+    A disk stops counting as lost when its node has caught up. If that node is down, the disk still counts as lost,
+    because the data that it caught up on may not have been synced.
     """
 
     def __init__(self, history: History) -> None:

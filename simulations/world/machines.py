@@ -22,19 +22,19 @@ from simulations.world.storage import SimulatedDisk
 GOSSIP_PORT: Final = 7946
 
 REFUSED_DAMAGES: Final = frozenset({"bit_flip", "directory_copied"})
-"""What a node must notice about its disk."""
+"""Kinds of disk damage that a node must detect."""
 
 
 class Machine:
     """The machine of one node.
 
     Attributes:
-        name: of the node.
-        endpoint: of its gossip port.
+        name: the node's name.
+        endpoint: its gossip endpoint.
         clock: monotonic and wall.
-        disk: what is on it now.
+        disk: the current disk.
         starts: how often a process was started.
-        backed_up_ns: when the copy was begun that `restore` puts back.
+        backed_up_ns: when the backup that `restore` uses was started.
         damage: what was done to the disk since the last good start; empty for nothing.
     """
 
@@ -68,7 +68,7 @@ class Machine:
         return Endpoint(f"10.{self._moves}.{self._number >> 8}.{self._number & 255}", GOSSIP_PORT)
 
     def rng(self) -> random.Random:
-        """The entropy of the next process; another machine of the same name has another."""
+        """Returns the random stream for the next process. Machines with the same name get different streams."""
         self.starts += 1
         return self._seeds.stream("node", self.name, self._number, self.starts)
 
@@ -82,9 +82,9 @@ class Machine:
         self.damage = ""
 
     def back_up(self) -> None:
-        """Copies the disk away as `crdtmesh backup` does; a later copy takes its place.
+        """Backs up the disk as `crdtmesh backup` does, replacing the previous backup.
 
-        That compares each row with its checksum: of a disk that has rotted there is no copy, and the last one stays.
+        The backup verifies every row's checksum. If the disk is corrupt, the previous backup is kept.
         """
         copy = self._new_disk(self.disk.shape)
         copy.copy_of(self.disk)
@@ -97,16 +97,16 @@ class Machine:
             self._backup, self.backed_up_ns = copy, self._scheduler.now_ns
 
     def restore(self) -> bool:
-        """Puts the copy in the place of the disk; whether there is one."""
+        """Restores the backup onto the disk. Returns False if there is no backup."""
         if self._backup is None:
             return False
         self.disk.copy_of(self._backup)
         return True
 
     def copy_one_of(self, others: Sequence[Machine], rng: random.Random) -> bool:
-        """Copies the disk of another machine over this one's; False if none has one of its own.
+        """Overwrites the disk with another machine's disk. Returns False if no other machine has its own data.
 
-        A disk that was copied before may be a copy of this one, and that would be no strange one.
+        Disks that are themselves copies are skipped, because a copy of this machine's disk would not be foreign.
         """
         own = [each for each in others if each.disk.meta is not None and each.disk.meta.node == each.name]
         if own:
@@ -114,7 +114,7 @@ class Machine:
         return bool(own)
 
     def _new_disk(self, shape: DiskShape) -> SimulatedDisk:
-        # A new disk must not repeat the chances of the one before.
+        # A new disk must not repeat the random faults of the previous disk.
         self._disks += 1
         rng = self._seeds.stream("disk", self.name, self._number, self._disks)
         return SimulatedDisk(scheduler=self._scheduler, rng=rng, counts=self._counts, shape=shape)

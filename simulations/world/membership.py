@@ -1,4 +1,4 @@
-"""Driver of a simulated node's membership core: the gossip agent's part, on the loop of the node's process."""
+"""Drives a simulated node's membership core on the node's loop, in place of the gossip agent."""
 
 import random
 from collections.abc import Callable
@@ -45,11 +45,11 @@ class Neighbourhood(Protocol):
     scheduler: Scheduler
 
     def endpoint_of(self, name: str) -> Endpoint:
-        """Where a node's gossip port is."""
+        """Returns a node's gossip endpoint."""
         ...
 
     def name_at(self, endpoint: Endpoint) -> str | None:
-        """Which node has its gossip port there."""
+        """Returns the name of the node with this gossip endpoint, if any."""
         ...
 
     def candidates(self, name: str) -> list[str]:
@@ -62,16 +62,16 @@ class Neighbourhood(Protocol):
 
 
 class SimulatedGossip:
-    """The membership of one run of a node.
+    """The membership of one node process.
 
     Args:
         name: of the node.
-        world: what all share.
+        world: the environment that all nodes share.
         loop: of the node's process.
         clock: of the machine.
         rng: of this run.
-        tag: what the node says of itself.
-        changed: told when the table has changed.
+        tag: the tag that the node advertises.
+        changed: called when the member table has changed.
     """
 
     def __init__(
@@ -115,12 +115,12 @@ class SimulatedGossip:
         self._world.streams.detach(self)
 
     def leave(self) -> None:
-        """Says that this node departs by itself."""
+        """Announces a graceful departure."""
         self.swim.leave(now_ns=self._clock.monotonic_ns())
         self._settle()
 
     def announce_anew(self) -> None:
-        """Tells all members of this node once more."""
+        """Announces this node to all members again."""
         self.swim.announce_anew(now_ns=self._clock.monotonic_ns())
         self._settle()
 
@@ -134,7 +134,7 @@ class SimulatedGossip:
         return found
 
     def table(self) -> dict[str, MemberState]:
-        """What it believes of each member."""
+        """Returns the state of each member in this node's table."""
         return {str(member.name): member.state for member in self.swim.members()}
 
     # --- inputs
@@ -177,7 +177,7 @@ class SimulatedGossip:
         self._settle()
 
     def _discover(self) -> None:
-        """Joins whom discovery finds and membership does not have; again and again, as mDNS does."""
+        """Periodically joins the discovered nodes that are not members, as mDNS discovery does."""
         present = {member.name for member in self.swim.members() if member.is_present}
         strangers = [name for name in self._world.candidates(self.name) if name not in present]
         endpoints = [self._world.endpoint_of(name) for name in strangers]
@@ -188,7 +188,7 @@ class SimulatedGossip:
     # --- outputs
 
     def _settle(self) -> None:
-        """Does what is due, carries out what the core wants, and asks to be woken."""
+        """Ticks the core, executes its outputs and sets the next timer."""
         swim = self.swim
         swim.tick(now_ns=self._clock.monotonic_ns())
         for output in swim.take_outgoing():
@@ -215,7 +215,7 @@ class SimulatedGossip:
             world.streams.close(self, output.stream)
 
     def _member_event(self, event: object) -> bool:
-        """Notes an event; whether it is one of a member."""
+        """Records an event. Returns True if it is a member event."""
         history = self._world.history
         if isinstance(event, ProbeFinished) and event.outcome is ProbeOutcome.ACKED:
             now_ns = self._world.scheduler.now_ns
@@ -236,6 +236,6 @@ class SimulatedGossip:
             self._loop.call_at(deadline_ns / SECOND_NS, self._woken, deadline_ns)
 
     def _woken(self, deadline_ns: int) -> None:
-        if self._wake_ns == deadline_ns:  # else an earlier wake came between
+        if self._wake_ns == deadline_ns:  # otherwise an earlier timer replaced this one
             self._wake_ns = None
             self._settle()

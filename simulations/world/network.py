@@ -1,7 +1,7 @@
-"""Simulated network: which nodes reach each other, and how long a packet takes. It carries the membership's datagrams.
+"""Simulated network: reachability and packet delays. It carries the membership datagrams.
 
-A *path* leads from one node to another; the way back is another path, so that a cut may go one way. `links` builds
-ordered streams on the same paths. All chance comes from one stream of the seed.
+A *path* is one direction between two nodes, so a partition can be one-way. `tcp` and `streams` build ordered streams on
+the same paths. All randomness comes from one stream of the seed.
 """
 
 import random
@@ -22,11 +22,11 @@ Receiver = Callable[[bytes, str], None]
 """Takes a datagram and the name of the node that it came from."""
 
 REORDERING_FACTOR: Final = 10
-# Of the corrupt datagrams. UDP's 16 bits let far fewer pass; these are for the checksum of the packet itself.
+# Share of corrupt datagrams that are delivered. UDP's checksum passes far fewer; these test the packet's own checksum.
 CORRUPTION_PASSES: Final = 0.25
 CHECKED: Final = bytes([MessageType.HAS_CRC])
-"""How a packet begins that carries a checksum of its own. Of others nobody can tell what they were."""
-# What waits longer for its line is dropped, as routers do.
+"""The prefix of a packet that carries its own checksum. Corruption of other packets cannot be detected."""
+# A packet that would be queued for longer is dropped, as a router would drop it.
 QUEUE_NS_MAX: Final = SECOND_NS
 
 
@@ -47,7 +47,7 @@ class Network:
         self._rng = rng
         self._trace = trace
         self._receivers: dict[str, Receiver] = {}
-        # Two cuts may cover one path; it is open again when both have ended.
+        # Number of partitions that block each path. A path reopens when all of them have ended.
         self._cuts: Counter[Path] = Counter()
         self._busy_until_ns: dict[Path, int] = {}
         self._watchers: list[Callable[[Path, bool], None]] = []
@@ -60,7 +60,7 @@ class Network:
             self._receivers[node] = receiver
 
     def watch(self, watcher: Callable[[Path, bool], None]) -> None:
-        """Has `watcher(path, is_open)` called whenever a path closes or opens."""
+        """Registers `watcher(path, is_open)`, which is called whenever a path closes or opens."""
         self._watchers.append(watcher)
 
     def is_open(self, source: str, destination: str) -> bool:
@@ -75,7 +75,7 @@ class Network:
                 self._tell(path, is_open=False)
 
     def mend(self, paths: Iterable[Path]) -> None:
-        """Ends one cut of each path."""
+        """Removes one block from each path."""
         for path in paths:
             self._cuts[path] -= 1
             if self._cuts[path] <= 0:
@@ -83,7 +83,7 @@ class Network:
                 self._tell(path, is_open=True)
 
     def delay_ns(self, shape: PathShape) -> int:
-        """Draws how long a packet is under way, without reordering."""
+        """Draws a packet's latency, without reordering."""
         rng = self._rng
         if rng.random() < shape.tail:
             self.counts["delay_tail"] += 1
@@ -91,7 +91,7 @@ class Network:
         return rng.randint(shape.delay_ns_min, shape.delay_ns_max)
 
     def queued_ns(self, source: str, destination: str, size: int, shape: PathShape) -> int:
-        """When a packet of this size has left its sender, whose line to the destination has a bounded rate."""
+        """Queues a packet on a path with limited bandwidth. Returns the time at which it has been sent."""
         now_ns = self._scheduler.now_ns
         if not shape.bytes_per_s:
             return now_ns
@@ -103,7 +103,7 @@ class Network:
         return done_ns
 
     def fates_ns(self, shape: PathShape) -> list[int]:
-        """Draws what becomes of one packet: the delay of each copy that arrives; none if it is lost."""
+        """Returns the delay of each copy of a packet that arrives. The list is empty if the packet is lost."""
         rng = self._rng
         counts = self.counts
         if rng.random() < shape.loss:
@@ -128,7 +128,7 @@ class Network:
         return delays_ns
 
     def send_datagram(self, source: str, destination: str, data: bytes) -> None:
-        """Sends a datagram. What a cut stops is lost; what passed before the cut arrives."""
+        """Sends a datagram. It is lost if the path is blocked now; a later partition does not affect it."""
         self._trace.remark("datagram_sent", source, destination, data)
         if not self.is_open(source, destination):
             self.counts["cut_datagrams"] += 1

@@ -1,8 +1,7 @@
-"""Simulated node: production engine, runtime, replica, links and membership core, wired as `node.Node` does.
+"""Simulated node: the production engine, runtime, replica, links and membership core, wired as in `node.Node`.
 
-Everything runs on the loop of the node's process. What is simulated lies below the loop and the stores: wires, disk,
-clocks, entropy. Left out are the gRPC server, whose callers the `CallServer` stands for, and the gossip agent, for
-which `gossiping` drives the core.
+Everything runs on the loop of the node's process. The network, disk, clocks and entropy below it are simulated.
+`CallServer` replaces the gRPC server, and `SimulatedGossip` replaces the gossip agent.
 """
 
 import contextlib
@@ -70,11 +69,11 @@ class World(Neighbourhood, Protocol):
     replica_ids: dict[str, list[bytes]]
 
     def most_ms(self) -> int:
-        """The latest that more than half of the wall clocks have shown so far."""
+        """Returns the highest time that more than half of the wall clocks have reached."""
         ...
 
     def wrote(self, name: str) -> None:
-        """A node handed a group to its disk."""
+        """Called when a node submits a commit group to its disk."""
         ...
 
     def disk_failed(self, name: str) -> None:
@@ -82,12 +81,12 @@ class World(Neighbourhood, Protocol):
         ...
 
     def failed(self, what: str) -> None:
-        """Production code broke a rule of its own: the run has failed."""
+        """Fails the run because production code violated one of its own invariants."""
         ...
 
 
 class RecordedEngine(Engine):
-    """The engine, which lets the replica know whose turn is being answered."""
+    """An engine that labels each turn's operations with their call, for the recording replica."""
 
     turns: dict[int, Call]
 
@@ -113,13 +112,13 @@ class RecordedEngine(Engine):
 
 
 class SimulatedNode:
-    """One run of one node, from its start to its crash.
+    """One process of a node, from its start to its crash.
 
     Raises:
-        StorageError: its disk is not one that it can start with.
+        StorageError: the node cannot start from this disk.
 
     Attributes:
-        name: the node's name; the next run has it too.
+        name: the node's name, which survives restarts.
         loop: of its process.
         replica: the replication core.
         engine: drives replica and runtime.
@@ -164,15 +163,15 @@ class SimulatedNode:
         )
 
     def _new_replica_id(self, *, is_fresh: bool) -> bytes:
-        """A new one at every start, with old data (`is_fresh` is false) as without."""
+        """Returns a new replica id at every start, whether or not the disk has old data."""
         del is_fresh
         self._world.history.identities += 1
         return self._rng.randbytes(16)
 
-    # --- life
+    # --- lifecycle
 
     def start(self) -> None:
-        """Takes part."""
+        """Starts the node."""
         self.loop.call_soon(self._start)
 
     def when_ready(self, action: Callable[[], None]) -> None:
@@ -183,7 +182,7 @@ class SimulatedNode:
             self._ready.append(action)
 
     def crash(self) -> None:
-        """Ends without a word."""
+        """Kills the process."""
         self.loop.kill()
         if self._is_ready:
             self.gossip.crash()
@@ -193,7 +192,7 @@ class SimulatedNode:
 
     @property
     def is_ready(self) -> bool:
-        """Whether its engine is there."""
+        """Whether the engine has started."""
         return self._is_ready
 
     def wall_ms(self) -> int:
@@ -201,15 +200,15 @@ class SimulatedNode:
         return self._clock.wall_ms()
 
     def leave(self) -> None:
-        """Announces that it departs for good."""
+        """Starts a graceful, permanent departure."""
         self.loop.call_soon(self._leave)
 
     def remove(self, name: str) -> None:
-        """Its operator has another node taken off the voter lists, if a majority agrees."""
+        """Removes another node from the voter lists if a majority agrees, as an operator would."""
         self.loop.create_task(self._remove(name))
 
     def go_on_without(self, name: str) -> None:
-        """Its operator has another node taken off them without asking anybody."""
+        """Removes another node from the voter lists by force, without a majority."""
         self.loop.call_soon(self._voters.remove, name)
 
     async def _remove(self, name: str) -> None:
@@ -302,7 +301,7 @@ class SimulatedNode:
         for action in ready:
             action()
 
-    # --- what happens
+    # --- recording
 
     def updated(self, call: Call, operations: Sequence[Operation], result: UpdateResult, visible: Applied) -> None:
         """Notes what a call has done."""
@@ -310,7 +309,7 @@ class SimulatedNode:
             return
         self._ran(call)
         if result.event is not None or not call.operation_id:
-            # What was done before under its id stays what it did.
+            # A deduplicated retry keeps the record of the attempt that took effect.
             call.operations = tuple(operations)
             call.event = result.event
             call.visible = visible
@@ -320,7 +319,7 @@ class SimulatedNode:
         self._world.trace.remark("applied", self.name, call.number)
 
     def found_nothing(self, call: Call, visible: Applied) -> None:
-        """Notes what a call has seen that took no event."""
+        """Records what a call saw if it produced no event."""
         self._ran(call)
         call.visible = visible
 
@@ -337,7 +336,7 @@ class SimulatedNode:
         call.most_ms = self._world.most_ms()
 
     def turned(self, turn: int, number: int) -> None:
-        """A turn of a call goes to a host."""
+        """Records which call a turn belongs to."""
         self.engine.turns[turn] = self._world.history.calls[number]
 
     def _write(self, seq: int, records: Sequence[Record]) -> None:
@@ -368,7 +367,7 @@ class SimulatedNode:
             self.gossip.announce_anew()
 
     def _message(self, peer: str, channel: Channel, payload: bytes) -> None:
-        """A message of a link. In lossy runs those of the replication are lost, repeated and reordered one by one."""
+        """Receives a link message. In lossy runs, replication messages are lost, duplicated and reordered."""
         shape = self._world.payload_loss
         if shape is None or channel not in (Channel.REPLICATION, Channel.REPAIR):
             self._take(peer, channel, payload)
@@ -378,7 +377,7 @@ class SimulatedNode:
             self._world.scheduler.after(delay_ns, action)
 
     def _take_late(self, peer: str, channel: Channel, payload: bytes) -> None:
-        # The link may be gone by now; then so is what it carried.
+        # If the link has closed meanwhile, the message is lost with it.
         if any(link.peer == peer for link in self.links.links()):
             self._take(peer, channel, payload)
 
@@ -396,7 +395,7 @@ class SimulatedNode:
         return set(self._announcer.announcements.offers())
 
     def final_state(self) -> FinalState:
-        """What it holds of the system that clients write to."""
+        """Returns the node's state of the system that clients write to."""
         return FinalState(
             node=self.name,
             digest=self.replica.digest(SYSTEM),
@@ -443,7 +442,7 @@ class SimulatedNode:
 
 
 def _as_fields(records: Sequence[Record]) -> Iterator[Field]:
-    """The records of a group for the trace: the bytes as they are, since spelling them out took a tenth of a run."""
+    """Returns a commit group's records as trace fields. Bytes stay raw, because formatting took 10% of a run."""
     yield len(records)
     for record in records:
         yield type(record).__name__

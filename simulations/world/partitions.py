@@ -42,7 +42,7 @@ def _bridge(names: Sequence[str]) -> list[Path]:
 
 
 def _ring(names: Sequence[str]) -> list[Path]:
-    """Everybody sees two neighbours only."""
+    """Each node reaches only its two neighbours."""
     count = len(names)
     return [
         (a, b)
@@ -60,4 +60,4 @@ PARTITIONS: Final[dict[str, Partition]] = {
     "ring": _ring,
     "single": _single,
 }
-"""By name."""
+"""The kinds of partition, by name."""

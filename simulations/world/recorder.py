@@ -1,8 +1,8 @@
-"""Recording replica: production's replica, which also notes which call made which event, and what the call could see.
+"""A production replica that also records which call produced which event, and what the call could see.
 
-Checkers need three facts that no client is told: the dots that an update took, where it ran, and which events were
-visible to it. They are noted here, at the one place where updates become events. What a turn sees is the state of its
-snapshot and what was updated through it; any other update sees what the replica has applied.
+Checkers need three facts that clients never receive: an update's dots, the node where it ran, and the events that were
+visible to it. They are recorded here, where updates become events. A turn sees its snapshot and the updates made
+through it. Any other update sees everything that the replica has applied.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -25,20 +25,20 @@ SERVED: Final[ContextVar[Call | None]] = ContextVar("SERVED", default=None)
 
 
 class Labelled(tuple[Operation, ...]):  # noqa: SLOT001 - a tuple can't have slots of its own
-    """Operations that know their call."""
+    """Operations labelled with their call."""
 
     call: Call
 
 
 def label(call: Call, operations: Sequence[Operation] | None = None) -> Labelled:
-    """The operations of a call, as it says them or as they came out of its request."""
+    """Labels `operations`, or by default the call's own operations, with the call."""
     labelled = Labelled(call.operations if operations is None else operations)
     labelled.call = call
     return labelled
 
 
 class Recorder(Protocol):
-    """Who is told of updates."""
+    """Receives the replica's records of calls."""
 
     def updated(self, call: Call, operations: Sequence[Operation], result: UpdateResult, visible: Applied) -> None:
         """A call's update was applied in memory."""
@@ -65,7 +65,7 @@ class RecordedReplica(Replica):
         return snapshot
 
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
-        """Updates, and notes what was seen and made."""
+        """Applies an update, and records what it saw and which event it produced."""
         key, operations, view = update.key, update.operations, update.view
         call = operations.call if isinstance(operations, Labelled) else None
         if call is None or self.recorder is None:
@@ -81,7 +81,7 @@ class RecordedReplica(Replica):
         return result
 
     def token(self, key: EntryKey) -> bytes:
-        """Makes a token, and notes what the read has seen that it is for: the edge makes both in one step."""
+        """Returns a session token and records what the read saw. The edge reads and makes the token in one step."""
         call = SERVED.get()
         if call is not None and not call.is_update and self.recorder is not None:
             self.recorder.was_read(call, seen_by(self, key))
@@ -96,7 +96,7 @@ class RecordedReplica(Replica):
 
 def applied_of(replica: Replica, system: str) -> Applied:
     """The events that a replica has applied, in a form that outlives it."""
-    # Private, since production has no use for it: a checker that asked the cores what they promise would check nothing.
+    # Reads private state, because a checker that relied on what the cores report would check nothing.
     return _applied(replica._systems.get(system) or ())
 
 
@@ -107,7 +107,7 @@ def seen_by(replica: Replica, key: EntryKey) -> Applied:
 
 
 def voters_of(replica: Replica, system: str) -> frozenset[str]:
-    """Who is on the voter lists that count for a system, as a replica has them: read, not asked of what counts."""
+    """Returns the members of a system's voter lists, read from the stored entries and not from the quorum logic."""
     found: set[str] = set()
     for name in (system, MESH_SYSTEM):
         view = replica.read(voters_key(name))

@@ -1,7 +1,7 @@
 """Scheduler of virtual time: one clock, one heap of events, and named random streams split from one seed.
 
-An event is what happens at an instant; two events of one instant happen in the order in which they were scheduled.
-Nothing is ever cancelled: whoever schedules knows by an epoch of its own whether a late event still means anything.
+Events with the same time run in the order in which they were scheduled. Events cannot be cancelled: the code that
+schedules an event must recognize when it is stale, for example by an epoch.
 """
 
 import hashlib
@@ -13,14 +13,14 @@ from typing import Final
 MILLISECOND_NS: Final = 1_000_000
 SECOND_NS: Final = 1_000_000_000
 
-# Hundreds of nodes do not ask for so much at one instant.
+# Limit on overdue events scheduled at one instant. Even hundreds of nodes stay below it.
 LATE_MAX: Final = 100_000
 
 Action = Callable[[], object]
 
 
 class TimeStandsStillError(RuntimeError):
-    """Somebody wants to be woken at a time that has passed, again and again: on a real machine a busy loop."""
+    """Code keeps scheduling events in the past. On a real machine this would be a busy loop."""
 
 
 class Scheduler:
@@ -33,14 +33,14 @@ class Scheduler:
         # The sequence number makes every entry different, so actions are never compared.
         self._heap: list[tuple[int, int, Action]] = []
         self._sequence = 0
-        # How often a time that had passed was asked for at the instant `_late_ns`.
+        # Number of overdue events that were scheduled at the instant `_late_ns`.
         self._late = self._late_ns = 0
 
     def at(self, time_ns: int, action: Action) -> None:
-        """Schedules an action; a time that has passed means now, behind what is already due. Complexity: O(log n).
+        """Schedules an action in O(log n). An overdue action runs now, after the actions that are already due.
 
         Raises:
-            TimeStandsStillError: that was asked for LATE_MAX times at this instant.
+            TimeStandsStillError: more than LATE_MAX overdue actions were scheduled at this instant.
         """
         self._sequence = sequence = self._sequence + 1
         now_ns = self.now_ns
@@ -89,6 +89,6 @@ class SeedStreams:
         self._seed = seed
 
     def stream(self, *name: str | int) -> random.Random:
-        """The stream of this name, from its beginning. Equal in every process: `hash()` has no part in it."""
+        """Returns the named stream from its start. It is equal in every process, because it does not use `hash()`."""
         text = "/".join(str(part) for part in (self._seed, *name))
         return random.Random(int.from_bytes(hashlib.blake2b(text.encode(), digest_size=32).digest(), "big"))

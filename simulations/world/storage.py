@@ -1,8 +1,8 @@
-"""Simulated disk that loses unsynced writes in a crash, behind the `Store` protocol of the real one.
+"""Simulated disk that loses unsynced writes in a crash, behind the `Store` protocol of the real store.
 
-`SimulatedDisk` is what outlives a crash; `SimulatedStore` is one run's hold on it. As in the real store, one
-transaction runs at a time and everything queued meanwhile becomes the next. A crash keeps what was synced, and of the
-transaction that was under way either all or nothing: it may be on the platter although nobody was told.
+`SimulatedDisk` survives crashes; `SimulatedStore` is one process's handle on it. As in the real store, one transaction
+runs at a time, and everything queued meanwhile forms the next. A crash keeps the synced data and either all or nothing
+of the transaction in flight, which may be on disk although it was never acknowledged.
 """
 
 import random
@@ -18,23 +18,23 @@ from crdtmesh.persistence.memory import check_meta
 from simulations.runs.plan import DiskShape
 from simulations.world.scheduler import Scheduler
 
-# Half of the crashes within a transaction find it complete.
+# Probability that the transaction in flight at a crash is complete on disk.
 IN_FLIGHT_SURVIVES: Final = 0.5
-# Of the others, half were being written.
+# Probability that it is torn, which is half of the remaining cases.
 IN_FLIGHT_TORN: Final = 0.25
 
 
 @dataclass(slots=True)
 class SimulatedDisk:
-    """The platter of one node.
+    """The disk of one node.
 
     Attributes:
         shape: how it behaves from now on; a heal replaces it.
         image: what is synced.
-        meta: whose it is, once a store was opened on it.
+        meta: the owning node and cluster, once a store was opened on the disk.
         is_locked: a store has it open.
         is_full: every write fails.
-        slow: told of a slow transaction, and how long it takes.
+        slow: called with the duration of each slow transaction.
     """
 
     scheduler: Scheduler
@@ -70,13 +70,13 @@ class SimulatedDisk:
         return "simulated I/O error"
 
     def copy_of(self, other: "SimulatedDisk") -> None:
-        """Takes over what another disk holds, as a copied data directory: rows with their checksums."""
+        """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
         self.meta = other.meta
         self._rotten = other._rotten
 
     def flip_bit(self) -> bool:
-        """Changes one bit of one row; whether there was a row. Each row has a checksum, as in the real store."""
+        """Flips one bit of one row, which invalidates its checksum. Returns False if there are no rows."""
         rows: list[bytes] = [*self.image.state, *self.image.log]
         if not rows:
             return False
@@ -100,7 +100,7 @@ class SimulatedDisk:
 
 
 class SimulatedStore:
-    """One run's store on a `SimulatedDisk`; see `Store` for what the methods promise."""
+    """One process's store on a `SimulatedDisk`; see `Store` for the guarantees of its methods."""
 
     def __init__(self, *, node: str, cluster: str, completion: Completion, disk: SimulatedDisk) -> None:
         self._node = node
@@ -144,7 +144,7 @@ class SimulatedStore:
             self._release()
 
     def crash(self) -> None:
-        """The process is gone: nothing is written any more, and nobody is told anything."""
+        """Simulates a crash: nothing more is written and no completion is reported."""
         disk = self._disk
         if self._in_flight and self._failure is None:
             fate = disk.rng.random()
@@ -152,7 +152,7 @@ class SimulatedStore:
                 for _, records in self._in_flight:
                     disk.image.apply(records)
             else:
-                # Nothing of it reached the platter, or a part: that one has no good checksum and counts as nothing.
+                # The transaction is missing or torn. A torn transaction fails its checksum and is discarded.
                 if fate > 1 - IN_FLIGHT_TORN:
                     disk.counts["torn_write"] += 1
                 self._queue += self._in_flight

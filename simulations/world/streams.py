@@ -1,7 +1,7 @@
-"""TCP streams of the membership protocol: one request, at most one answer, then the end.
+"""TCP streams of the membership protocol: one request, at most one response, then the stream closes.
 
-Bytes arrive in order and whole, or the stream ends with an error at the side that still waits. A dial to a node that is
-down is refused. A dial into a cut is answered by nobody, and the core's own timeout ends it.
+Bytes arrive complete and in order, or the waiting side gets an error. A connection to a node that is down is refused. A
+connection attempt across a partition gets no response, and the core's own timeout ends it.
 """
 
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from simulations.world.scheduler import Scheduler
 
 
 class StreamOwner(Protocol):
-    """One run of a node, as its streams see it."""
+    """A node process, as its streams see it."""
 
     name: str
 
@@ -28,7 +28,7 @@ class StreamOwner(Protocol):
         ...
 
     def stream_closed(self, stream: StreamId, error: str | None) -> None:
-        """The other side closed, or the stream never came about."""
+        """Called when the other side closed the stream or the connection failed."""
         ...
 
 
@@ -77,7 +77,7 @@ class StreamFabric:
             self._transmit(end, partial(self._data, end.peer, data))
 
     def close(self, owner: StreamOwner, stream: StreamId) -> None:
-        """Closes a stream behind what was written."""
+        """Closes a stream after the data already written."""
         self._end(owner.name, stream, None)
 
     # --- inside
@@ -96,7 +96,7 @@ class StreamFabric:
         self._transmit(end, partial(self._data, end.peer, data))
 
     def _transmit(self, end: _End, action: Callable[[], None]) -> None:
-        """Has something arrive at the other side, in order; a cut swallows it."""
+        """Runs `action` at the other side, in order. It is lost if the nodes are partitioned."""
         assert end.peer is not None
         if self._is_open(end.owner.name, end.peer.owner.name):
             delay_ns = self._network.delay_ns(self._network.shape)

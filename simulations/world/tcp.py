@@ -1,10 +1,10 @@
-"""TCP between the simulated processes: connections in order, whole, with back-pressure, over the paths of `network`.
+"""TCP between simulated processes: reliable, ordered connections with back-pressure over the paths of `network`.
 
-- A cut only delays: bytes wait and arrive after the cut. Code that needs to know earlier has a timeout of its own.
-- When a process dies, its kernel resets its connections if a path leads to the other side. Otherwise the first bytes
-  that get through later find no connection, and a reset answers them.
-- A lost or corrupt packet delays the bytes behind it by a retransmission.
-- A reader that stands still fills the buffers of both sides; then the writer is told to pause.
+- A partition only delays bytes until it heals. Code that must notice it earlier needs its own timeout.
+- When a process dies, its kernel resets the connections whose peers are reachable. The other connections are reset when
+  their next bytes arrive.
+- A lost or corrupt packet delays the following bytes by a retransmission.
+- A stalled reader fills the buffers of both sides, and then the writer is paused.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ KERNEL_BYTES: Final = 256 << 10
 # The initial retransmission interval is a second; of an established connection it is about 200 ms.
 SYN_RETRY_NS: Final = SECOND_NS
 RETRANSMISSION_NS: Final = 200 * MILLISECOND_NS
-# After a cut TCP tries again at doubled intervals, so what waited comes with a delay of its own.
+# TCP retransmits with exponential backoff, so queued bytes arrive some time after a partition heals.
 RETRANSMISSION_NS_MAX: Final = 2 * SECOND_NS
 
 Factory = Callable[[], asyncio.Protocol]
@@ -73,7 +73,7 @@ class SimulatedTransport(asyncio.Transport):
         self._early: list[Callable[[], None]] = []
 
     def attach(self, protocol: asyncio.Protocol) -> None:
-        """Gives it its protocol, with what has arrived meanwhile."""
+        """Attaches the protocol and delivers what has already arrived."""
         self.protocol = protocol
         protocol.connection_made(self)
         if self._is_lost:
@@ -86,7 +86,7 @@ class SimulatedTransport(asyncio.Transport):
     # --- asyncio's interface
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Sends bytes behind what was sent before."""
+        """Sends bytes in order."""
         if self._is_closing or self.other is None:
             return
         size = len(data)
@@ -99,7 +99,7 @@ class SimulatedTransport(asyncio.Transport):
             self.protocol.pause_writing()
 
     def close(self) -> None:
-        """Ends the connection behind what was written."""
+        """Closes the connection after the data already written."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -120,16 +120,16 @@ class SimulatedTransport(asyncio.Transport):
         return self._is_closing
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """How much may wait beside the kernels' buffers before the writer is told to pause."""
+        """Sets how many bytes may be queued beyond the kernel buffers before the writer is paused."""
         del low
         if high is not None:
             self._high_bytes = high
 
-    # --- what happens to it
+    # --- network events
 
     @property
     def is_lost(self) -> bool:
-        """Whether its protocol was told that the connection is gone, or its process is."""
+        """Whether the protocol was notified of the connection's loss, or the process is dead."""
         return self._is_lost or self.loop.is_gone
 
     def lose(self, error: Exception | None) -> None:
@@ -164,7 +164,7 @@ class SimulatedTransport(asyncio.Transport):
             self.protocol.resume_writing()
 
     def _ended(self) -> None:
-        # Behind the bytes that wait to be read.
+        # Queued after the bytes that are waiting to be read.
         self.loop.call_soon(self._close_with_peer)
 
     def _close_with_peer(self) -> None:
@@ -205,16 +205,16 @@ class TcpFabric:
     # --- for loops
 
     def listen(self, loop: VirtualLoop, factory: Factory, host: str, port: int) -> Server:
-        """A process takes connections."""
+        """Starts accepting connections at a host."""
         self._listeners[host] = (loop, factory)
         return Server(self, host, port)
 
     def deafen(self, host: str) -> None:
-        """Nobody takes connections there."""
+        """Stops accepting connections at a host."""
         self._listeners.pop(host, None)
 
     async def connect(self, loop: VirtualLoop, host: str) -> SimulatedTransport:
-        """Dials a machine; raises `ConnectionRefusedError` where nobody listens, and waits behind a cut."""
+        """Connects to a machine. Raises `ConnectionRefusedError` if nothing listens, and waits if partitioned."""
         answered: asyncio.Future[SimulatedTransport] = loop.create_future()
         self._dial(loop, host, answered)
         return await answered
@@ -231,7 +231,7 @@ class TcpFabric:
                 self.reset(side)
 
     def reset_between(self, first: str, second: str) -> bool:
-        """Breaks the connections of two machines; whether there was one."""
+        """Resets the connections between two machines. Returns True if there were any."""
         found = [side for side in self._sides if {side.own, side.peer} == {first, second}]
         for side in found:
             side.lose(ConnectionResetError("connection reset"))
@@ -244,7 +244,7 @@ class TcpFabric:
     # --- for transports
 
     def transmit(self, side: SimulatedTransport, action: Callable[[], None], size: int) -> None:
-        """Has something arrive at the other side, in order; behind a cut it waits."""
+        """Runs `action` at the other side, in order. During a partition it is queued."""
         if side.waiting or not self.network.is_open(side.own, side.peer):
             self.network.counts["cut_segments"] += 1
             side.waiting.append((action, size))
@@ -305,7 +305,7 @@ class TcpFabric:
             self._scheduler.after(delay_ns, partial(loop.call_soon, self._connected, near, answered))
 
     def _connected(self, side: SimulatedTransport, answered: asyncio.Future[Any]) -> None:
-        if answered.done():  # given up meanwhile
+        if answered.done():  # cancelled meanwhile
             side.abort()
             return
         if side.is_lost or side.is_closing():

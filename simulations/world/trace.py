@@ -33,12 +33,12 @@ Field = str | int | bytes
 
 
 class Note(NamedTuple):
-    """One thing that happened.
+    """One event in the trace.
 
     Attributes:
         time_ns: when, in the run's time.
-        kind: what; see the module.
-        fields: to whom, with what.
+        kind: the kind of event; see the module docstring.
+        fields: the details, which depend on the kind.
     """
 
     time_ns: int
@@ -73,7 +73,7 @@ class Trace:
             self._observer(Note(self._scheduler.now_ns, kind, fields))
 
     def remark(self, kind: str, *fields: Field) -> None:
-        """Tells the observer of something that is no part of the hash. Costs next to nothing when nobody looks on."""
+        """Sends the observer a note that is not hashed. Costs almost nothing if there is no observer."""
         if self._observer is not None:
             self._observer(Note(self._scheduler.now_ns, kind, fields))
 

@@ -1,6 +1,7 @@
-"""Workload of a run: clients of their own, the actors that they call, and the promises that these try.
+"""Interface of a workload: its clients, the actors that they call, and the guarantees that it checks.
 
-A run has several: actors with one activation, workflows, black-box clients. Methods that one does not need do nothing.
+A run can have several workloads, such as single-activation actors, workflows and black-box clients. All methods do
+nothing by default.
 """
 
 import random
@@ -12,39 +13,39 @@ from simulations.world.node import SimulatedNode
 
 
 class Workload:
-    """What the cluster and the run ask of a workload."""
+    """The hooks through which the cluster and the run drive a workload."""
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Adds its actors to what the host of a node offers."""
 
     def opened(self, node: SimulatedNode) -> None:
-        """A node's engine runs."""
+        """Called when a node's engine has started."""
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Called when a node's process has died."""
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
 
     def stop(self) -> None:
-        """The faults are over: the clients begin nothing new."""
+        """Called when the faults end. The clients start no new work."""
 
     def close(self) -> None:
-        """Ends processes of its own."""
+        """Kills the workload's own processes."""
 
     def unwell(self) -> list[str]:
-        """What is still to come before the mesh is well, as sentences; asked while all nodes run."""
+        """Returns the reasons why the mesh has not recovered yet. Called only while all nodes are running."""
         return []
 
     def unfinished(self) -> list[str]:
-        """What is still to come once the mesh was well for a while, as sentences."""
+        """Returns the work that is still outstanding after the mesh has been healthy for a while."""
         return []
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns a message for each violated guarantee."""
         del was_peaceful
         return []
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         return {}
