@@ -24,10 +24,10 @@ TIMEOUT_MS_MAX: Final = 20_000
 REFUSAL_NS: Final = MILLISECOND_NS
 AGAIN_NS: Final = 100 * MILLISECOND_NS
 
-# Share of the calls that request a delayed call and are retried until their outcome is known.
+# Of the calls that request a delayed call, the share that is retried until its outcome is known.
 REPEATED: Final = 0.7
 
-# An instance is named by its template, or by its own name once it is known.
+# Probability that a known instance is addressed by its own name alone, without its template.
 BARE: Final = 0.5
 
 Answered = Callable[[ActorCall], None]

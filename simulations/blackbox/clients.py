@@ -94,7 +94,7 @@ class Client:
         rng: decides what it asks, and when.
 
     Attributes:
-        in_flight_max: calls, or stories of several calls, that are under way together at most.
+        in_flight_max: the most calls, or sequences of calls, that are in flight at a time.
     """
 
     in_flight_max = 8
@@ -237,7 +237,7 @@ class LaterClient(Client):
 
 
 class SessionClient(Client):
-    """Writes and reads sets in sessions that move over the nodes; some calls of a session are under way together."""
+    """Writes and reads sets in sessions that move between nodes. Some calls of a session are concurrent."""
 
     in_flight_max = 2
 

@@ -218,7 +218,7 @@ class BlackBoxWork(Workload):
         self._loop.kill()
 
     def unfinished(self) -> list[str]:
-        """Answers and final reads that are still to come; the latter need all nodes."""
+        """Reports outstanding replies and final reads. The final reads need all nodes to be up."""
         is_whole = all(name in self._nodes.nodes for name in self._nodes.names)
         return ["black-box clients still wait for answers"] if is_whole and not self._work.is_done else []
 

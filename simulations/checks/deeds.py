@@ -26,7 +26,7 @@ class Deed:
         operation: what was done.
         call: the call that did it.
         index: its place among the operations of the call.
-        is_applied: whether the node has applied it; if not, others may have seen it all the same.
+        is_applied: whether this node has applied it. Other deeds may have seen it even if not.
     """
 
     operation: Operation
@@ -57,7 +57,7 @@ class Deed:
 
 
 def deeds_of(calls: Iterable[Call], is_applied: Callable[[Call], bool] = lambda call: True) -> list[Deed]:
-    """The deeds of calls that did something somewhere, oldest first."""
+    """Returns the deeds of these calls, oldest first."""
     deeds: list[Deed] = []
     for call in calls:
         holds_it = is_applied(call)

@@ -184,12 +184,12 @@ def _standing(deeds: Sequence[Deed]) -> list[Any]:
 
 
 def enable_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """On if among the latest deeds there is an enabling one."""
+    """The flag is on if its surviving deeds include an enable."""
     return _expect(any(deed.name == "enable" for deed in latest(deeds)), bool(value))
 
 
 def disable_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """On if among the latest deeds one enables and none disables."""
+    """The flag is on if its surviving deeds include an enable and no disable."""
     names = {deed.name for deed in latest(deeds)}
     return _expect("enable" in names and "disable" not in names, bool(value))
 
@@ -223,7 +223,7 @@ def latest_puts(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def counters_by_key(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """For each key a counter that its removals reset."""
+    """Each key is a counter, with removals of the key as resets."""
     held = value if isinstance(value, dict) else {}
     return _nested_entries(
         deeds, {(key, "PNCounter"): inner for key, inner in held.items()}, kind_of=lambda deed: "PNCounter"
@@ -240,7 +240,7 @@ def nested(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def pairs(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """A pair of key and value is in if its addition is among the latest deeds about it; removals may name a key."""
+    """A key-value pair is present if an addition of it survives. A removal may name a whole key."""
     held = value if isinstance(value, dict) else {}
     found = {(key, encode(each)) for key, bound in held.items() if isinstance(bound, list | tuple) for each in bound}
     named = {(deed.argument, encode(deed.operation.arguments[1])) for deed in deeds if deed.operation.arguments[1:]}
@@ -370,7 +370,7 @@ def _is_about(deed: Deed, key: str, kind: str, kind_of: Callable[[Deed], str]) -
 
 
 def _inner(deed: Deed, kind: str) -> Deed:
-    """A deed to a map, as what it means for one entry."""
+    """Translates a deed on a map into the equivalent deed on one entry."""
     if deed.name in {"remove", "clear"}:
         meant = Operation(RESETS[kind])
     elif deed.name == "update":

@@ -230,4 +230,4 @@ def _back(history: History, reads: Sequence[Call], added: Sequence[Call]) -> lis
 
 
 STATE_CHECKERS: Final = (reads_at_levels, tokens_cover, batches_whole, done_once, expiry_in_time)
-"""All but `watches_exact`, which is about the node that a reader was at."""
+"""The checkers of this module, except `watches_exact`, which needs the reader's own node."""

@@ -23,7 +23,7 @@ LOOKALIKES: Final[tuple[PlainValue, ...]] = (1, True, 1.0, "1")
 
 MAP_KEYS: Final = ("k", "l", "m")
 NOBODY: Final = bytes(16).hex()
-"""A replica id that no replica has: what is transferred to it is counted and never spent."""
+"""An unused replica id. Rights that are transferred to it are counted and never spent."""
 
 
 @dataclass(slots=True)

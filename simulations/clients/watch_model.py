@@ -47,7 +47,7 @@ class WatchModel:
         return self._changed(key, event)
 
     def unlike(self, entries: Mapping[EntryKey, PlainValue]) -> list[str]:
-        """How the model differs from what a node holds, as sentences."""
+        """Returns the differences between the model and a node's entries, as messages."""
         theirs = {key: _kept(key, _as_read(key, value)) for key, value in entries.items()}
         differing = [
             key

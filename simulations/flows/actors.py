@@ -1,4 +1,4 @@
-"""Actor definitions of workflows. An *errand* is one client's call and all that its first handler asks for.
+"""Actor definitions of workflows. An *errand* is one client's call and the effects that its first handler requests.
 
 | actor | state | does | where |
 |---|---|---|---|

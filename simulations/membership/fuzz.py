@@ -29,8 +29,10 @@ MEMBERS_MAX: Final = 512
 """Low enough that mutated names fill the table within a block, which tests the behaviour at the cap."""
 
 MEMORY_GROWTH_BYTES_MAX: Final = 16 * 1024 * 1024
-"""From the end of the first block on: the interpreter's arenas wander by a few MiB. A leak of 20 bytes a packet shows
-within eight blocks."""
+"""Allowed growth after the first block.
+
+The interpreter's arenas vary by a few MiB. A leak of 20 bytes per packet shows within eight blocks.
+"""
 
 STREAM_SHARE: Final = 0.02
 SOURCES: Final = tuple(Endpoint(f"10.9.0.{number}", 7946) for number in range(1, 9))

@@ -82,7 +82,7 @@ class _Watch:
         if isinstance(event, ProbeFinished):
             if event.target == self.victim and event.outcome is ProbeOutcome.FAILED:
                 probed_s = after_s - event.duration_ns / 1e9
-                # A round that began before the crash is none of this failure's.
+                # Ignore probes that began before the crash.
                 if probed_s >= 0 and (crash.first_probe_s is None or probed_s < crash.first_probe_s):
                     crash.first_probe_s = probed_s
         elif isinstance(event, MemberEvent) and event.member.name == self.victim:

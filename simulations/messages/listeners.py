@@ -192,7 +192,7 @@ class MessageWork(Workload):
         self._endpoint.lost(node)
 
     def unfinished(self) -> list[str]:
-        """Messages that are still on their way."""
+        """Returns the messages that are still in flight."""
         if any(errand.outcome is Outcome.OPEN for errand in self._errands):
             return ["the answer to a message is awaited"]
         # A node that is still down may have the only copy of a listener's state, or be needed for a majority.

@@ -142,7 +142,7 @@ _LASTING: Final = frozenset({"fault.pause", "fault.loop_stall", "fault.slow_node
 
 
 def _nodes(lines: Iterable[Line]) -> list[str]:
-    """All that ever started, the first ones first: n2 before n10."""
+    """Returns all nodes that ever started, with the original nodes first and n2 before n10."""
     found = {line["node"]: None for line in lines if line["kind"] in ("start", "call")}
     return sorted(found, key=lambda name: (name[:1] != "n", len(name), name))
 
@@ -165,7 +165,7 @@ def _bands(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
 
 
 def _cut_off(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
-    """One band for each time in which a node was cut off from the same others."""
+    """Yields one band for each period in which a node was partitioned from the same peers."""
     paths: set[tuple[str, str]] = set()
     since: dict[str, tuple[int, str]] = {}
     ends = [{"t": end_ns, "kind": "", "from": node, "to": node} for node in _nodes(lines)]

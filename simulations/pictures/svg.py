@@ -122,7 +122,7 @@ class _Canvas:
                 yield self._band(band)
 
     def _band(self, band: Band) -> str:
-        # Thin ones over thick ones, so that a node that is down and cut off shows both.
+        # Draw thin bands over thick bands, so that a node that is both down and partitioned shows both.
         inset = {"down": 0, "cut": 5, "slow": 8}[band.kind]
         x, y = max(LEFT, self._x(band.begin_ns)), self._lanes[band.node] - 16 + inset
         width = max(2.0, min(WIDTH - RIGHT, self._x(band.end_ns)) - x)
@@ -149,7 +149,7 @@ class _Canvas:
         x, y, end = self._x(arrow.sent_ns), self._lanes[arrow.source], self._lanes[arrow.target]
         title = f"<title>{arrow.layer} {escape(arrow.what)}, {arrow.size} bytes, {arrow.source} to {arrow.target}"
         if arrow.came_ns is None:
-            # Only the first part of the way: nobody knows where it was lost.
+            # Draw only the start of the arrow, because the point of loss is unknown.
             end = y + (36 if end > y else -36)
             path = f'<path d="M{x:.1f},{y} L{x + 10:.1f},{end} m-3,-3 l6,6 m0,-6 l-6,6" stroke-dasharray="3 2"'
             return f'{path} stroke="{COLOURS["lost"]}" fill="none">{title}, lost</title></path>'

@@ -74,7 +74,7 @@ def take_a_message_from_all_groups(patch: Patch) -> None:
 
 
 def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:
-    """In order, a message waits for all that its publisher's node has written before it."""
+    """An ordered subscriber's message waits for all earlier messages of its publisher's node."""
 
     def has_all_between(self: Replica, key: EntryKey, first: int, last: int) -> bool:
         del self, key, first, last

@@ -418,7 +418,7 @@ class Planted:
         focus: biases the plan, for a bug that an ordinary run seldom exposes.
         scenario: the scenario that catches it, if random runs reach the branch too seldom; otherwise empty.
         history: runs one short history of bare cores by its seed, for a bug that these catch instead of whole runs.
-        is_repeated: each run is made again in a process with another hash seed, and must be the same.
+        is_repeated: each run is repeated in a process with another hash seed, and must be the same.
         first: the seed at which tests start, which exposes the bug early. It affects only their duration.
     """
 

@@ -196,7 +196,7 @@ def resume_behind_what_was_sent(patch: Patch) -> None:
 
 
 def repair_across_what_was_trimmed(patch: Patch) -> None:
-    """A peer that lacks events which the index has forgotten is sent the whole shard."""
+    """A peer that lacks events which were trimmed from the index gets a shard transfer."""
     patch.setattr(Shard, "reaches", lambda self, theirs: True)
 
 
@@ -213,7 +213,7 @@ def absorb_half_of_a_fallback(patch: Patch) -> None:
 
 
 def trim_above_what_is_applied(patch: Patch) -> None:
-    """The index forgets only events that this replica has applied."""
+    """The index trims only events that this replica has applied."""
 
     def trim(self: Shard, low: Any) -> None:
         original(self, low if low.issubset(self.low) else _without_gaps(self.known))
@@ -269,20 +269,20 @@ def levels_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def levels_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Writes and reads at majorities, while what was written is lost on its way to some nodes."""
+    """Majority writes and reads, while replication messages to some nodes are lost."""
     loss = PathShape(delay_ns_max=50 * MILLISECOND_NS, loss=0.2)
     plan = _asking(plan, write=1.0, read=2.0, stickiness=0.0)
     return replace(plan, payload_loss=loss, faults=FaultPlan())
 
 
 def lists_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Writes and lists at majorities, while what was written is lost on its way to some nodes."""
+    """Majority writes and lists, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
     return replace(plan, state=_asking(plan, write=1.0, survey=2.0, stickiness=0.0).state)
 
 
 def actions_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Writes at majorities, and read actions of actors, while what was written is lost on its way to some nodes."""
+    """Majority writes and read actions of actors, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
     return replace(plan, hostless=0, state=_asking(plan, write=1.0, read=2.0, by_actor=1.0, stickiness=0.0).state)
 
@@ -307,7 +307,7 @@ def many_attempts(plan: RunPlan) -> RunPlan:
 
 
 def many_deletions(plan: RunPlan) -> RunPlan:
-    """Sets that are deleted and made again on all nodes, while what was written is lost on its way."""
+    """Sets that are deleted and recreated on all nodes, while replication messages are lost."""
     return replace(
         levels_on_lossy_links(plan),
         state=_asking(plan, drop=1.0, stickiness=0.0, think_ns_mean=300 * MILLISECOND_NS).state,
@@ -315,7 +315,7 @@ def many_deletions(plan: RunPlan) -> RunPlan:
 
 
 def many_looks(plan: RunPlan) -> RunPlan:
-    """Sets that expire, looked at all the time, at nodes that restart."""
+    """Sets that expire and are read constantly, at nodes that restart."""
     faults = FaultPlan(crashes=4, disk_losses=0.0, all_at_once=0.0, down_ns_max=SECOND_NS)
     replication = replace(plan.replication, checkpoint_log_rows=5)
     return replace(_asking(plan, expire=1.0, look=3.0), faults=faults, replication=replication)
@@ -345,7 +345,7 @@ def short_memories(plan: RunPlan) -> RunPlan:
 
 
 def looks_while_clocks_jump(plan: RunPlan) -> RunPlan:
-    """Sets that expire, looked at all the time, while wall clocks jump by up to an hour."""
+    """Sets that expire and are read constantly, while wall clocks jump by up to an hour."""
     return replace(many_looks(plan), faults=FaultPlan(clock_jumps=4))
 
 

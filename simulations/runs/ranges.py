@@ -96,7 +96,7 @@ def run_range(
 
 
 def _tell_failure(result: RunResult, options: RunOptions, orders: Orders) -> None:
-    """Prints a failure at once, with the one command that shows it again."""
+    """Prints a failure at once, with the command that replays it."""
     if not result.failures:
         return
     click.echo(f"seed {result.seed} failed; replay: {replay_command(result.seed, options)}", err=True)

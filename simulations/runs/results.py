@@ -22,7 +22,7 @@ SOURCES: Final = ("crdtmesh", "gossip", "simulations")
 
 
 class ResultsError(ValueError):
-    """A file of results can't be used."""
+    """A results file is invalid or belongs to other code or options."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,10 +86,10 @@ class ResultFile:
 
 
 def read_results(path: Path) -> tuple[Origin, list[RunResult]]:
-    """Reads a file of results, and cuts off a last line that was not finished.
+    """Reads a results file, and truncates an incomplete last line.
 
     Raises:
-        ResultsError: it is no such file.
+        ResultsError: the file is not a results file.
     """
     text = path.read_text(encoding="utf-8")
     whole = text[: text.rfind("\n") + 1]

@@ -57,7 +57,7 @@ def run_seeds(
         while may_begin() and (seed := next(waiting, None)) is not None:
             yield attempt(seed, options, orders)
         return
-    # Spawned, not forked: a child that inherits nothing can't depend on what the parent did before.
+    # Spawned and not forked, so that a child can't depend on the parent's state.
     context = multiprocessing.get_context("spawn")
     executor = ProcessPoolExecutor(jobs, mp_context=context, initializer=_prepare)
     running: set[Future[RunResult]] = set()

@@ -57,7 +57,7 @@ class Hand:
         self._flush(name)
 
     def waiting(self, source: str, destination: str) -> int:
-        """How many payloads are on their way."""
+        """Returns the number of payloads in flight on a path."""
         return len(self._waiting.get((source, destination), ()))
 
     def deliver(self, source: str, destination: str, count: int | None = None) -> None:
@@ -70,7 +70,7 @@ class Hand:
             self._flush(destination)
 
     def lose(self, source: str, destination: str) -> None:
-        """Loses what is on its way on a path."""
+        """Drops the payloads in flight on a path."""
         self._waiting.pop((source, destination), None)
 
     def ask(self, name: str, peer: str) -> None:
@@ -83,7 +83,7 @@ class Hand:
             self._flush(name)
 
     def tick(self, name: str) -> None:
-        """Has one replica do what is due."""
+        """Ticks one replica."""
         self.replicas[name].tick(now_ns=self.now_ns, wall_ms=self.wall_ms)
         self._flush(name)
 

@@ -1,8 +1,8 @@
 """A node removes an expired entry while it lacks an earlier update of it.
 
-A adds milk to a basket that expires, then bread. The second expiry replaces the first one. B gets the bread and not the
-milk, and the basket expires. If B removed the basket now, it would remove the bread and the only expiry: the milk that
-arrives later would lie in a basket that never expires, on every node.
+A adds milk to a basket with a TTL, then bread, whose expiry replaces the first. B receives the bread but not the milk,
+and the basket expires. If B removed the basket now, it would remove the bread and the only expiry. The milk would then
+arrive in a basket that never expires, on every node.
 """
 
 from crdtmesh.replication.options import ReplicationOptions

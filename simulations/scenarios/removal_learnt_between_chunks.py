@@ -1,9 +1,9 @@
-"""The sender of a repair in several chunks learns of a removal between two of them.
+"""The sender of a chunked repair learns of a removal between two chunks.
 
-C adds x to a set and removes it. B got the add only, A neither. B asks A, whose answer takes more chunks than may be
-in flight; while A waits for the first acknowledgement, both events of C reach it. The set travels in a later chunk,
-without x. Its context must hold the dot of the add, which B has applied and A has learnt since the session began:
-else B keeps x and counts the removal as applied, and nothing ever tells the two apart again.
+C adds x to a set and removes it. B has only the add, and A has neither event. B requests a repair from A that needs
+more chunks than may be in flight. While A waits for the first acknowledgement, it receives both of C's events. The set
+is sent in a later chunk, without x. Its context must include the add's dot, which A learned during the session.
+Otherwise B keeps x, marks the removal as applied, and the replicas never converge.
 """
 
 from simulations.scenarios.by_hand import Hand
@@ -19,7 +19,7 @@ def run() -> list[str]:
     for number in range(LARGE):
         # In the shard of the basket: each shard has a session of its own.
         hand.update("a", f"{{basket}}large-{number:02}", "LWWRegister", "set", "." * LARGE_BYTES)
-    # Behind the large ones, so that it goes into the last chunk.
+    # Written after the large entries, so that it goes into the last chunk.
     hand.update("a", "basket", "ORSet", "add", "y")
     hand.lose("a", "b")
     hand.lose("a", "c")

@@ -51,7 +51,7 @@ def as_released(update: bytes) -> bytes:
 
 
 def _write_with_the_old_library(mesh: Run) -> list[bytes]:
-    """The merged updates that were made."""
+    """Writes the text with the old library's behaviour, and returns the merged updates."""
     made: list[bytes] = []
 
     def own_history(self: Sequence, after: list[bytes]) -> bytes:

@@ -64,7 +64,7 @@ class Machine:
 
     @property
     def endpoint(self) -> Endpoint:
-        """Where its gossip port is."""
+        """The machine's gossip endpoint."""
         return Endpoint(f"10.{self._moves}.{self._number >> 8}.{self._number & 255}", GOSSIP_PORT)
 
     def rng(self) -> random.Random:

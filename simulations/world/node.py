@@ -391,7 +391,7 @@ class SimulatedNode:
         self.engine.peer_message(peer, channel, payload)
 
     def known_to_offer(self) -> set[str]:
-        """The other live nodes whose offers it knows."""
+        """Returns the other live nodes whose actor offers this node knows."""
         return set(self._announcer.announcements.offers())
 
     def final_state(self) -> FinalState:

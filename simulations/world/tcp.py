@@ -257,7 +257,7 @@ class TcpFabric:
             self.refuse(side, side.other)
 
     def refuse(self, side: SimulatedTransport, other: SimulatedTransport) -> None:
-        """Bytes came for a connection that this side does not have: the other side is reset."""
+        """Resets the other side, because bytes arrived for a connection that this side no longer has."""
         if self.network.is_open(side.own, side.peer) and not other.is_lost:
             delay_ns = self.network.delay_ns(self.shape)
             self._scheduler.after(delay_ns, partial(other.lose, ConnectionResetError("reset by the peer")))

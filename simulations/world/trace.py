@@ -10,12 +10,12 @@ of notes, with their fields:
 - `start` node, number of the start; `fault.<kind>` what it was about: a node, or several with commas between; `mend`;
   `start_refused` node, reason;
 - `member.<change>` at which node, of whom, incarnation; `identity_needed` and others that cores report: node, detail;
-- `errand` node, number, actor, way; `errand_ended` node, number, outcome, reason; `heard` node, who listens, number;
-- `stop_actor` node, actor: somebody takes it out of memory;
+- `errand` node, number, actor, way; `errand_ended` node, number, outcome, reason; `heard` node, subscriber, number;
+- `stop_actor` node, actor: a request to passivate it;
 - `heal` at the end of the faults; `give_up_disks` node, whose: an operator has them taken off the voter list;
 - `failed` what production code raised.
 
-Remarks are for who looks on and are not hashed, since they follow from the rest:
+Remarks go only to the observer and are not hashed, because they follow from the rest:
 
 - `datagram_sent`, `payload_sent` with the fields of what arrives, or is lost; `applied` node, number of the call;
 - `cut`, `open` from, to: a path closes, opens; `lasts` node, what, nanoseconds.
@@ -62,7 +62,7 @@ class Trace:
     def __init__(self, scheduler: Scheduler, observer: Observer | None = None) -> None:
         self._scheduler = scheduler
         self._hash = hashlib.blake2b(digest_size=16)
-        # Each item with its length or kind before it: ("ab", "c") and ("a", "bc") are two notes.
+        # msgpack prefixes each item with its length or type, so ("ab", "c") and ("a", "bc") hash differently.
         self._pack = msgpack.Packer().pack
         self._observer = observer
 
