@@ -4,7 +4,7 @@
     └── ReplicationError           carries `outcome`
         ├── StorageFailed          the disk failed earlier; this replica is read-only
         ├── ReplicaIdLost          another process uses the replica id; a new id is needed
-        ├── LimitExceeded          a key, an entry, an update or a count is above its limit
+        ├── LimitExceeded          a size or a number of items is above its limit
         ├── BatchInvalid           the entries of an update cannot be changed atomically
         ├── TtlInvalid             a ttl was given for an entry that cannot be removed
         ├── TokenInvalid           the session token was not issued by this cluster

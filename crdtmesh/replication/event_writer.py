@@ -39,7 +39,7 @@ class EventWriter:
         relay: batches events for forwarding along the push tree, if the options enable that.
         checkpoints: writes the state rows that replace old log rows.
         formats: records the store format that changed entries need.
-        changes: the recent changes of all entries. Callers set the time and the size of each event on it.
+        changes: the recent changes of all entries. Callers set its `at_ms` and `size_bytes` before applying an event.
     """
 
     def __init__(self, kernel: Kernel, expiry: Expiry) -> None:
@@ -95,7 +95,7 @@ class EventWriter:
         self._expect(shard.system, event)
 
     def _expect(self, system: str, event: Event) -> None:
-        """Makes later tickets and messages wait for a `sync` event to reach the disk, or else schedules the write."""
+        """Schedules an event's write. If its durability is `sync`, later tickets and messages wait for the write."""
         interval_ms = self._durability.of(system, (event,))
         if interval_ms == SYNC_MS:
             self._kernel.barrier.expect()
@@ -110,7 +110,7 @@ class EventWriter:
         self._logged(message, events)
 
     def log_push(self, message: bytes, system: str, events: Sequence[Event]) -> None:
-        """Logs a peer's push lazily: when something waits for it, or when the durability of its entries requires it.
+        """Logs a peer's push, but delays the write until something waits for it or its durability interval ends.
 
         The sender already has the push on disk, so it can share a commit with later pushes. Otherwise a node that
         receives a steady stream of updates would spend a third of its time on commits that nothing waits for.
@@ -156,7 +156,7 @@ class EventWriter:
     # --- reporting changes
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
-        """Emits `Changed` for each entry, and adds an equal share of the message's size to its size estimate."""
+        """Emits `Changed` for each entry, and divides the message's size equally among their size estimates."""
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
             self._expiry.noted(entry)
@@ -183,7 +183,10 @@ class EventWriter:
     # --- flushing
 
     def flush(self) -> None:
-        """Closes the open commit group if it is awaited or due, then forwards the relay's batch if that is due."""
+        """Closes the open commit group if it is due or something waits for it.
+
+        Also forwards the batch for the push tree, if the batch is due.
+        """
         kernel = self._kernel
         if not kernel.is_tainted:
             kernel.group = self._close_group()

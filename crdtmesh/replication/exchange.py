@@ -67,7 +67,7 @@ class Exchange:
             MaintenanceTask.LACK: repairer.request_missing,
             MaintenanceTask.TRIM: self._trim,
         }
-        # Shards that anti-entropy skips because a large message that is being decoded may contain their missing events.
+        # Shards that anti-entropy skips while a large message is decoded, since it may contain their missing events.
         # The value is the time at which skipping began, or at which the shard was last compared.
         self._skipped: dict[tuple[str, int], int] = {}
 
@@ -80,7 +80,7 @@ class Exchange:
         self._transfer.advance()
 
     def _trim(self) -> None:
-        """Trims the events that all members have applied from the dot indexes."""
+        """Trims the dot indexes: drops the events that all voters and linked peers have applied."""
         is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
@@ -92,7 +92,7 @@ class Exchange:
     # --- peer messages, by kind
 
     def on_digest(self, source: str, packed: Sequence[PackedDigest]) -> None:
-        """Handles a DIGEST: responds with the vectors of the shards that differ."""
+        """Handles a DIGEST: responds with this node's applied set (vector) for each shard that differs."""
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():
             held = self._systems.get(system)
@@ -144,7 +144,7 @@ class Exchange:
         apply_events(self._event_writer, fresh, size_bytes, ready=self._offloaded_messages.ready)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
-        """Handles a VECTORS, which has the peer's applied sets of the shards that differ."""
+        """Handles a VECTORS message, which lists the peer's applied set for each shard that differs."""
         self._systems.require_slot(system.name)  # first, because `expand` caches the vectors
         expanded = self._repairer.expand(source, system.name, vectors)
         if expanded is None:
@@ -188,7 +188,7 @@ class Exchange:
         self._transfer.advance()
 
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
-        """Sends a peer the events that it lacks, and records its applied sets. Ignores shards that are skipped."""
+        """Sends a peer the events that it lacks, and records its applied sets. See `_is_skipped` for exceptions."""
         outgoing = self._transfer.outgoing
         vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]
         reachable: list[tuple[Shard, CausalContext]] = []

@@ -54,8 +54,8 @@ class Kernel:
         turn_ns: the time of the driver's last `tick`.
         timers: deadlines of waiting calls and postponed work.
         maintenance: deadlines of the maintenance tasks that keep replicas converged.
-        due: the components that have work to do before the open commit group is closed. A component is added by itself
-            or by the code that changes its inputs. The other components are not called.
+        due: the components that have work to do before the open commit group is closed. Only these are flushed. A
+            component adds itself, or the code that changes its inputs adds it.
         takers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on success or
             else the reason for the failure. Tickets of all other types belong to the driver.
         barrier: holds back tickets and messages until the events that they could reveal are on disk.
@@ -96,7 +96,7 @@ class Kernel:
         self.is_identity_lost = False
 
     def next_deadline_ns(self, expiring_ms: int) -> int | None:
-        """Returns the earliest deadline, or None if there is none. `expiring_ms` is a wall-clock time."""
+        """Returns the earliest deadline, or None. `expiring_ms` is the wall-clock time of the next expiry check."""
         due_ns = self.timers.due_ns
         if self.maintenance.due_ns < due_ns and self.outbox and self.read_only_reason is None:
             due_ns = self.maintenance.due_ns
@@ -106,7 +106,7 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether there are outputs or records to write that the driver has not taken yet."""
+        """Whether the driver has something to take: core events, payloads to send, or records to write."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
         return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
@@ -148,7 +148,7 @@ class Kernel:
     def drifting(self) -> frozenset[str]:
         """Returns the linked peers whose latest stamp is still too far ahead of the local clock.
 
-        A peer that stops writing drops out of the result once the local clock catches up with its stamp.
+        If such a peer stops writing, it is omitted once the local clock has caught up with its last stamp.
         """
         bound_ms = self.wall_ms + self.options.drift_max_ms
         return frozenset(peer for peer, time in self.ahead.items() if time >> LOGICAL_BITS > bound_ms)

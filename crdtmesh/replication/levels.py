@@ -59,9 +59,9 @@ def quorum(voters: int, *, min_cap: int = 0, extra: int = 0, expected_nodes: int
     Args:
         voters: length of the voter list.
         min_cap: a lower bound on the result, itself capped at `voters`.
-        extra: voters to add to the majority. 1 tolerates one change of the list.
-        expected_nodes: planned size of the cluster. Its majority is a lower bound even if the voter list is still
-            short, so that two new nodes cannot each be a majority of one.
+        extra: voters to add to the majority. With 1, quorums still overlap after one change of the voter list.
+        expected_nodes: planned size of the cluster. The result is at least a majority of this size, even if the voter
+            list is still shorter. Otherwise two new nodes could each be a majority of one.
     """
     counted = min(voters, max(voters // 2 + 1 + extra, min_cap))
     return max(counted, expected_nodes // 2 + 1) if expected_nodes > 0 else counted

@@ -37,8 +37,9 @@ HEADER_BYTES_MAX: Final = 3 + SYSTEM_BYTES_MAX
 # The sender chooses session numbers. 32 bits are enough to distinguish the sessions of one peer that can be in flight.
 SESSION_MAX: Final = (1 << 32) - 1
 
-# Short codes that replace the key count and dot range of an event with one key and one dot. With _NEXT_DOT the dot
-# directly follows the previous event. With _LAST_DOT it is the last dot of the delta's context, which has one replica.
+# An event with one key and one dot can start with a short code instead of its key count and dot range.
+# _NEXT_DOT: the dot directly follows the last dot of the previous event.
+# _LAST_DOT: the dot is the last dot of the delta's context, which must contain only one replica id.
 _NEXT_DOT: Final = 0
 _LAST_DOT: Final = KEYS_PER_EVENT_MAX + 1
 
@@ -83,7 +84,7 @@ Body = bytes | list[Scalar]
 
 
 class Form(NamedTuple):
-    """The decoder for one kind of message. Kinds without a body do not have one.
+    """The decoder for one kind of message. A kind without a body has no decoder.
 
     Attributes:
         read: decodes a body.
@@ -127,12 +128,13 @@ class Repair(NamedTuple):
     Attributes:
         chunk: position in the session, from 0.
         clock: the sender's hybrid clock.
-        base: the dots of the receiver's announced vector that the sender knows and that are not live in any of the
-            entries. They are part of every entry's context, and the receiver must have applied them.
+        base: dots that both sides know: the receiver announced them as applied, and they are in the sender's known set.
+            Dots that are live in `entries` are excluded. `base` is added to every entry's context, so the receiver
+            rejects the repair unless it has applied all of these dots.
         entries: states to join, without the events that the receiver has applied.
         spans: first and last dot of each multi-key event among the entries.
-        applied: the sender's applied set, which asks for a repair in return. It is set only in the last chunk of a
-            session, and only if the receiver has events that the sender lacks.
+        applied: the sender's applied set, included to request a repair in the other direction. It is set only in the
+            last chunk of a session, and only if the receiver has events that the sender lacks.
         wants_ack: whether the sender waits for an ACK of this chunk before it sends more.
     """
 

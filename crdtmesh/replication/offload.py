@@ -6,7 +6,7 @@ Such work is therefore split into three steps:
 1. On the event loop, a component creates an `OffloadedWork` with copies of the current entries, and emits it.
 2. The driver calls `work` in a thread. This changes no shared state.
 3. Back on the loop, the driver calls `use` through `Replica.worked`. A result that changes entries is used only if the
-   entries have not changed since step 1. Otherwise the work is repeated, as a last resort on the loop.
+   entries have not changed since step 1. Otherwise the work is repeated, and as a last resort it runs on the loop.
 
 A replica therefore reaches the same state with and without a thread. `ReplicationOptions.is_long` decides which work is
 offloaded.

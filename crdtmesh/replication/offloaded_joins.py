@@ -44,8 +44,8 @@ class OffloadedJoin:
     def of(cls, message: wire.Push | wire.Repair, system: System) -> Self | None:
         """Prepares the join of a message's deltas, or returns None if the message should be applied on the loop.
 
-        That is the case if its events are already applied, if it covers several shards, if it changes an entry more
-        than once, or if it changes a Yjs document, because the Yjs library is bound to one thread.
+        A message stays on the loop if it is already applied, covers several shards, or changes an entry more than once.
+        It also stays there if it changes a Yjs document, because the Yjs library is bound to one thread.
         """
         if isinstance(message, wire.Push):
             if len(message.sections) != 1:

@@ -30,8 +30,8 @@ from crdtmesh.replication.transfer import messages as shard_wire
 # joining node may receive the same large entries from several peers.
 _WAITING_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
-# Limit on the number of waiting messages. Each is compared with all others, and the byte limit does not bound their
-# number, because a push that supersedes many dots can be small.
+# Limit on the number of waiting messages. It is needed because each message is compared with all others. The byte limit
+# is not enough: even a small push is offloaded if it supersedes many dots.
 _WAITING_MAX: Final = 1_024
 
 # A small push can remove all elements of a large entry. Joining a context with more dots than this takes more than a
@@ -41,7 +41,8 @@ _DOTS_MAX: Final = 1_024
 # Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the loop.
 _JOINS_MAX: Final = 4
 
-# Limit on the pushes (usually at most 32 KiB each) that wait for one large message. Further pushes do not wait.
+# Limit on the pushes (usually at most 32 KiB each) that wait for one large message. Further pushes are applied
+# immediately.
 _HELD_BACK_MAX: Final = 1_024
 
 _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
@@ -59,7 +60,7 @@ class OffloadedMessage(OffloadedWork):
 
     Args:
         source: the peer that sent the message.
-        system: the system that the message concerns; possibly a draft that the replica does not hold yet.
+        system: the system that the message concerns; possibly a new system that is not registered yet (a draft).
         take_back: called with this object after each step.
         push: the decoded message, if it is already decoded.
 
@@ -118,7 +119,10 @@ class OffloadedMessage(OffloadedWork):
         self.check_ids()
 
     def check_ids(self) -> None:
-        """Checks whether the system knows all replica ids of the message. If not, it is decoded twice (`is_read`)."""
+        """Sets `is_known` to whether the system's table has all replica ids of the message.
+
+        A message with new ids is decoded twice; see `is_read`.
+        """
         self.is_known = all(each in self.system.table for each in self._ids)
 
     def work(self) -> None:
@@ -162,7 +166,10 @@ class OffloadedMessage(OffloadedWork):
         return False
 
     def begin_join(self, shards: int) -> bool:
-        """Prepares a join with the current entries. Returns False if it is already done or belongs on the loop."""
+        """Prepares to join the message with the current entries in a thread.
+
+        Returns False if an up-to-date join already exists, or if the message must be joined on the loop.
+        """
         if self.join is not None and self.join.is_current:
             return False
         self.join = None
@@ -243,7 +250,7 @@ class OffloadedMessages:
         return True
 
     def take_back(self, message: OffloadedMessage) -> list[wire.Frame]:
-        """Continues after a step, and returns the frames to apply: the message and those that waited for it.
+        """Handles a finished decode or join step. Returns the message's frame and the frames that waited for it.
 
         Returns an empty list if the message needs another step or must wait for an earlier message.
         """
@@ -264,7 +271,10 @@ class OffloadedMessages:
         return [message.frame, *message.held_back]
 
     def _first_like(self, message: OffloadedMessage) -> OffloadedMessage:
-        """Returns the oldest pending message of the same shard, or for a shard chunk the oldest from the same peer."""
+        """Returns the oldest pending message in the same queue as `message`.
+
+        Pushes and repairs queue per shard. The chunks of shard transfers queue per peer.
+        """
         line = self._line_of(message)
         return next(each for each in self._messages if self._line_of(each) == line)
 
@@ -291,7 +301,7 @@ class OffloadedMessages:
         return NOTHING_READY if self.resumed is None or self.resumed.join is None else self.resumed.join.ready
 
     def system_of(self, frame: wire.Frame) -> System:
-        """Returns the system that a frame concerns. For an offloaded message, this is the one it was decoded for."""
+        """Returns the system that a frame concerns. An offloaded message keeps the system used to decode it."""
         message = self.resumed
         return self._systems.draft(frame.system) if message is None or message.frame is not frame else message.system
 
@@ -307,7 +317,7 @@ class OffloadedMessages:
         )
 
     def hold_back(self, frame: wire.Frame, source: str, message: wire.Push | shard_wire.Stage) -> bool:
-        """Queues a message after an earlier large message from the same peer, if it must not overtake that message.
+        """Makes a message wait if it must not overtake a pending large message from the same peer.
 
         Returns True if the message was queued, and False if it need not wait or too many messages are waiting.
         """

@@ -35,7 +35,7 @@ OFFLOAD_OPERATIONS_MIN: Final = 64
 
 
 class _Part(NamedTuple):
-    """An entry, its captured copy, the view on which its operations are computed, and the operations."""
+    """One entry of an update. The operations are computed on `seen`: either `copy` or a copy of a turn's snapshot."""
 
     entry: Entry
     copy: EntryView

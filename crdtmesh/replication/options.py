@@ -35,11 +35,11 @@ SHARDS_MAX: Final = 256
 # 15 entries for each one that differs. All bucket hashes take 64 KiB, less than 1 % of the size of the entries.
 BUCKETS: Final = 4096
 
-# At about 420 bytes per entry this is 4.2 GB, more than any node that we run.
+# At about 420 bytes per entry, a full shard takes 4.2 GB, more than a node is expected to hold.
 ENTRIES_PER_SHARD_MAX: Final = 10_000_000
 
-# A repair may have to send a whole entry, which takes 17 fragments at the hard limit. An entry above the soft limit no
-# longer fits in one fragment, and causes a warning.
+# Soft and hard limit on an entry's size. A repair may have to send a whole entry: 17 fragments at the hard limit. An
+# entry above the soft limit no longer fits in one fragment, and causes a warning.
 ENTRY_BYTES_SOFT: Final = 256 * 1024
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 
@@ -61,7 +61,7 @@ KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 # companion entries go into additional events, which follow immediately and share the commit of the first event.
 COMPANIONS_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
-# Coalesced pushes stop growing here: half of a typical socket buffer, and 300 to 500 small events.
+# Size limit of a push that combines several events. It is half of a typical socket buffer, or 300 to 500 small events.
 PUSH_FRAME_BYTES: Final = 32 * 1024
 
 # Entries, requests and messages of this size take more than a few milliseconds to encode or decode, so they are
@@ -72,13 +72,13 @@ OFFLOAD_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
 
 # Limit on one repair message, which must hold all entries that share an event. It fits one entry at its hard limit with
-# its context and a vector. A larger message would delay all other traffic, so such entries are sent by a shard transfer
-# instead, whose chunks are applied atomically.
+# its context and a vector. A larger message would delay all other traffic. Entries that do not fit are sent by a shard
+# transfer instead, which applies all its chunks atomically.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
-# A message above PAYLOAD_BYTES_MAX is fragmented and reassembled. This limit fits an entry that 23 partitioned nodes
-# have each filled to its hard limit, or a document of DOCUMENT_BYTES_MAX. At most two messages per peer are reassembled
-# at a time. Nodes of the first release accept 64 MiB.
+# A message above PAYLOAD_BYTES_MAX is fragmented and reassembled. This limit on a message fits 23 times ENTRY_BYTES_MAX
+# (23 partitioned nodes each filled the same entry), or a document of DOCUMENT_BYTES_MAX. At most two messages per peer
+# are reassembled at a time. Nodes of the first release accept 64 MiB.
 MESSAGE_BYTES_MAX: Final = 96 * 1024 * 1024
 
 # Limit on linked peers. By default a node pushes to every peer; above about 30 peers, forwarding along a tree is
@@ -88,16 +88,16 @@ PEERS_MAX: Final = 256
 # Limit on the bytes of pushes that are queued for one peer until the driver takes them.
 OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 
-# Limits on the staged chunks of an incoming shard transfer: their size, and how long they are kept after the last
-# progress. A shard of 62,500 entries takes 7.5 MB.
+# An incoming shard transfer buffers (stages) its chunks until it is complete. These limit the size of the chunks, and
+# how long they are kept without progress. A shard of 62,500 entries takes 7.5 MB.
 STAGED_BYTES_MAX: Final = 1024 * 1024 * 1024
 STAGED_KEPT_NS: Final = 600 * SECOND_NS
 
 # Postponed records are written once they reach this total size, which an idle disk writes in about 10 ms.
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
-# Unless something waits for them, pushes from peers are written up to this long after the last tick, so that a stream
-# of updates shares commits. A single push after a pause is written immediately.
+# How long the write of a peer's push may be delayed if nothing waits for it, counted from the last tick. The delay lets
+# a stream of updates share commits. A single push after a pause is written immediately.
 PUSH_WRITE_DELAY_MS: Final = 20
 
 # The value of `push_batch_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
@@ -136,8 +136,8 @@ class ReplicationOptions:
             do not synchronize. Must be less than the interval.
         repair_timeout_ns: a repair or shard transfer is abandoned after this long without progress.
         repair_sessions_max: number of peers that this replica repairs concurrently. Further peers get no response.
-        repair_chunk_bytes: target size of the entries in one repair message. The rest of a payload is left for names,
-            contexts and the base.
+        repair_chunk_bytes: target size of the entries in one repair message. The rest of a payload is left for names
+            and causal contexts.
         repair_chunks_in_flight: number of full chunks that may be in flight to one peer without an acknowledgement. The
             defaults give 768 KiB, about the bandwidth-delay product of 100 Mbit/s and 60 ms.
         outgoing_bytes_per_peer_max: limit on the pushes queued for one peer. Further pushes are dropped, and
@@ -155,8 +155,8 @@ class ReplicationOptions:
         trim_runs_min: an index with fewer dot ranges than this is not trimmed.
         audit_interval_ns: how often the entries of one shard are compared with a peer that has the same applied set.
         drift_max_ms: a remote stamp further ahead than this does not advance the local clock.
-        expected_nodes: planned size of the cluster, or 0 if unknown. Its majority is a lower bound for quorums, so that
-            two new nodes that have not met yet cannot each be a majority of one.
+        expected_nodes: planned size of the cluster, or 0 if unknown. A quorum is at least a majority of this size, so
+            that two new nodes that have not met yet cannot each be a majority of one.
         ttl_rules: pairs of key pattern and ttl in milliseconds. Each update of a matching entry renews its ttl, and the
             first matching rule wins. Nodes may have different rules; each applies them to its own updates.
         expiry_wait_ms_max: how long the removal of an expired entry waits for an unreachable voter. The entry is hidden

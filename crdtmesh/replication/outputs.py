@@ -78,13 +78,13 @@ class LevelTimeout(NamedTuple):
 
 
 class ReadAt(NamedTuple):
-    """The result of a read: an entry joined from as many voters as the level requires, which now have it on disk.
+    """The result of a read: the joined copies of as many voters as the level requires. These voters have it on disk.
 
     Attributes:
         found: whether the entry has any state.
         view: a copy of the entry, as an `EntryView`; None if it has no state.
         version: the version of the copy, which is valid only in this run; 0 if the entry has no state.
-        ballot: the ballot that a majority promised, in which case there is no `view`; None if no ballot was needed.
+        ballot: the ballot that a majority promised; None if no ballot was needed. If it is set, `view` is None.
         key: the key of the entry that was read; None if this is the result of another request.
     """
 
@@ -108,11 +108,11 @@ class Writer(NamedTuple):
 
     Attributes:
         replica_id: 16 bytes that identify one run of one node.
-        live: the first intervals of its dots that are live in the entry.
+        live: its dots that are live in the entry, as intervals. Only the first intervals are listed.
         live_count: the total number of its live dots in the entry.
         last: the number of its last event that is known to have touched the entry, including removals; 0 if none.
-        applied: the first intervals of its dots in the shard's applied set.
-        known: the first intervals of its dots in the shard's known set.
+        applied: its dots in the shard's applied set, truncated like `live`.
+        known: its dots in the shard's known set, truncated like `live`.
         low: its trim point. The index no longer maps dots up to this number to entries.
     """
 
@@ -173,7 +173,7 @@ class Changed(NamedTuple):
 
 
 class CaughtUp(NamedTuple):
-    """This replica has applied all events of a system that a peer had at the first comparison in this run."""
+    """This replica has caught up in one system: it has all events that a peer had when they first compared."""
 
     system: str
 
@@ -198,7 +198,7 @@ class ShardTaken(NamedTuple):
 
 
 class Reconciled(NamedTuple):
-    """This replica has applied all events, in all systems, that a peer had when it was asked in this run."""
+    """This replica has caught up in all systems: it asked a peer in this run, and has all events that the peer had."""
 
 
 AlarmKind = Literal[

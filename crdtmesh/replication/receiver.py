@@ -56,7 +56,8 @@ class Receiver:
         offloaded_messages.apply = self._take_back
         self._incoming: Final[dict[str, Incoming]] = {}
         # A handler receives the peer's name and the message. If the message concerns a system, it also receives the
-        # system (a draft until `Systems.keep`) and the frame. TAKEOVER is missing because it occurs only in the log.
+        # system (unregistered until `Systems.keep`, if it is new) and the frame. TAKEOVER is missing because it occurs
+        # only in the log.
         self._takers: Final[Mapping[Kind, Callable[..., None]]] = {
             Kind.PUSH: exchange.on_push,
             Kind.DIGEST: exchange.on_digest,
@@ -96,7 +97,10 @@ class Receiver:
         self._incoming.pop(peer, None)
 
     def receive(self, payload: bytes, source: str) -> None:
-        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing."""
+        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing.
+
+        A read-only replica never calls this method: `Replica.receive` drops its payloads without `Rejected`.
+        """
         incoming = self._incoming.get(source)
         if incoming is None:
             self._kernel.reject(source, "unknown_peer", "no link to this peer is up")
@@ -154,7 +158,7 @@ class Receiver:
             take(source, self._read(frame, form, system), system, frame)
 
     def _read(self, frame: Frame, form: Form, system: System) -> Any:
-        """Decodes a body and checks its shard numbers. If one is out of range, no replica id of the body is kept."""
+        """Decodes a body and checks its shard numbers. If a number is out of range, no new replica id is kept."""
 
         def read_named(reader: Reader) -> Any:
             return self._checked(form.read(reader), form)

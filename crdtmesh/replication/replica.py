@@ -219,7 +219,7 @@ class Replica:
         self._quorum.peer_down(peer)
 
     def refused(self, peer: str, *, now_ns: int) -> None:
-        """Records that a full link dropped a `SendTo`, so that one of the next rounds repairs the peer."""
+        """Records that a full link dropped a `SendTo`, so that anti-entropy repairs the peer soon."""
         self._kernel.outbox.refused(peer)
 
     def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
@@ -230,7 +230,10 @@ class Replica:
             work.use()
 
     def receive(self, payload: bytes, source: str, *, now_ns: int, wall_ms: int) -> None:
-        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing."""
+        """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing.
+
+        A read-only replica drops every payload, valid or not, without `Rejected`.
+        """
         kernel = self._kernel
         if kernel.read_only_reason is not None:
             return
@@ -267,11 +270,14 @@ class Replica:
         return self.apply(Update(key, operations), ticket=ticket, wall_ms=wall_ms)
 
     def require_format(self, version: int) -> None:
-        """Raises the store's format with the open commit group; for data that `log.formats` has no rule for."""
+        """Raises the store's format to `version`, as part of the open commit group.
+
+        Call it when writing data that no rule in `log.formats` covers.
+        """
         self._event_writer.formats.require(version)
 
     def await_store(self) -> None:
-        """Holds all later replies and messages until the store has confirmed a commit, also if nothing is written."""
+        """Forces a commit, even without new data, and holds later replies and messages until the store confirms it."""
         if self._kernel.read_only_reason is None:
             self._kernel.keep(RequireFormat(FORMAT_FIRST))
 
@@ -284,7 +290,7 @@ class Replica:
     def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
         """Opens the snapshot for a turn. A missing entry is created empty, without an event.
 
-        An expired entry is removed first. If `is_agreed` is set (see `Update`), it stays until it is overwritten.
+        An expired entry is removed first. An expired linearizable register (`is_agreed`) stays until it is overwritten.
 
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
@@ -325,7 +331,7 @@ class Replica:
     def retire(self) -> None:
         """Prepares for shutdown: stops delaying pushes, and stops responding to EXPLAIN.
 
-        A stopping peer uses EXPLAIN to find an heir for its counter rights, and must not choose this node.
+        A stopping peer uses EXPLAIN to find a node that takes over its counter rights. It must not choose this node.
         """
         self._explainer.is_silent = True
         self._event_writer.hurry()
@@ -369,8 +375,8 @@ class Replica:
         Args:
             ticket: returned in that event.
             key: the entry that was updated.
-            run: the `event` of the `UpdateResult`. If it is None because the update had no effect, the voters must have
-                the state that the update saw.
+            run: the `event` of the `UpdateResult`. None if the update had no effect; the voters must then have the
+                state that the update saw.
             level: the consistency level. `local` is equivalent to `barrier`.
             timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
@@ -450,14 +456,17 @@ class Replica:
         return tickets
 
     def token(self, key: EntryKey) -> bytes:
-        """Returns a token for the applied set of a key's shard, which `await_token` on any node can wait for.
+        """Returns a token for the events applied so far in a key's shard. Any node can pass it to `await_token`.
 
         Wait for `barrier` before revealing it.
         """
         return self._tokens.make(key.system, self.shard_of(key))
 
     def session_token(self, key: EntryKey) -> str:
-        """Returns `token` as text for clients: SHARD-DISK.TOKEN. It supersedes earlier tokens with the same prefix."""
+        """Returns the result of `token` as text for clients, in the format SHARD-DISK.TOKEN.
+
+        A token supersedes earlier tokens with the same SHARD-DISK prefix.
+        """
         return self._tokens.text(self.shard_of(key), self.token(key))
 
     def unsure_token(self, key: EntryKey) -> str:
@@ -487,7 +496,10 @@ class Replica:
         return self._quorum.voter_list()
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Copies all events and promises of a majority to this node's disk. `ReadAt` or `LevelTimeout` follows."""
+        """Copies all events and promised ballots from a majority of the voters to this node's disk.
+
+        `ReadAt` or `LevelTimeout` follows for the ticket.
+        """
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def reconcile(self) -> None:
@@ -550,11 +562,14 @@ class Replica:
         self._updates.companions_of = companions_of
 
     def peek(self, key: EntryKey) -> EntryView | None:
-        """Like `read`, but leaves an undecoded entry as its row, so that scanning all entries does not grow memory."""
+        """Like `read`, but does not cache the decoded entry, so that scanning all entries does not grow memory."""
         return self._systems.peek(key)
 
     def written(self, key: EntryKey) -> EntryView | None:
-        """Like `read`, but also returns an expired entry that is not removed yet, for writes that need its lineage."""
+        """Like `read`, but also returns an expired entry that is not removed yet.
+
+        A write uses this to find the earlier writes that it builds on.
+        """
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
 
@@ -578,15 +593,21 @@ class Replica:
         return self.recent.of(key, -1 if entry is None else entry.version, count)
 
     def entries(self, system: str, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[EntryView]:
-        """Yields the entries with state whose keys start with `prefix`, ordered by key and type, after `after`."""
+        """Yields the entries whose keys start with `prefix`, ordered by key and type.
+
+        Skips empty, expired and companion entries. The listing starts after the key and type given in `after`.
+        """
         return self._systems.entries(system, prefix, after)
 
     def keys(self, system: str, prefix: str = "", type_name: str = "") -> Iterator[EntryKey]:
-        """Yields the keys with a prefix, including expired entries that are not removed yet. Decodes no entries."""
+        """Yields the keys that start with `prefix`. Decodes no entries.
+
+        Skips empty and companion entries, but includes expired entries that are not removed yet.
+        """
         return self._systems.keys(system, prefix, type_name)
 
     def keys_up_to(self, most: int, system: str, prefix: str = "", type_name: str = "") -> list[EntryKey] | None:
-        """Returns the result of `keys` plus the keys of empty entries, or None if there are more than `most`.
+        """Returns `keys` as a list that includes empty entries, or None if there are more than `most`.
 
         Complexity: O(keys), about ten times faster than `keys`.
         """
@@ -621,7 +642,7 @@ class Replica:
         return shard is not None and covers(shard.applied, first, last)
 
     def awaits_between(self, key: EntryKey, first: Dot, last: Dot) -> bool:
-        """Returns True if some of the dots `first..last` are missing here and a linked peer has them for a repair."""
+        """Returns True if some of the dots `first..last` are missing here but applied on a linked peer."""
         shard = self._systems.find_for(key)
         if shard is None:
             return False

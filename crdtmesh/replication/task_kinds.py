@@ -1,8 +1,8 @@
 """The kinds of work that a replica schedules: flush steps, timers and maintenance tasks.
 
-A `FlushStep` runs before a commit group is closed. A `Timer` serves a waiting call or postponed record. A
-`MaintenanceTask` keeps replicas converged, and runs only while the disk is writable. A node without peers is not woken
-for maintenance tasks; it runs those that are due when it is awake anyway.
+A `FlushStep` runs before a commit group is closed. A `Timer` is a deadline, such as a call's timeout or a delayed
+write. A `MaintenanceTask` keeps replicas converged, and runs only while the disk is writable. A node without peers is
+not woken for maintenance tasks; it runs those that are due when it is awake anyway.
 """
 
 import enum
@@ -52,7 +52,7 @@ class Timer(enum.IntEnum):
     LEASE = enum.auto()
     """Renews the lease, or lets it expire."""
     AGE = enum.auto()
-    """Fires each time that the period for which this node has been the only voter has doubled."""
+    """Fires whenever this node's time as the sole voter doubles."""
 
 
 TimerKey = tuple[Timer, Hashable]
@@ -64,7 +64,7 @@ class MaintenanceTask(enum.IntEnum):
     ROUND = enum.auto()
     """Starts an anti-entropy round with a peer."""
     LACK = enum.auto()
-    """Requests the events that are still missing after the grace period."""
+    """Requests missing events from peers, after a grace period in which their pushes could still have arrived."""
     TRIM = enum.auto()
     AUDIT = enum.auto()
     STEP = enum.auto()

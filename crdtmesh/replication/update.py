@@ -37,8 +37,8 @@ class Update:
         inside: the entries whose new value embeds its own expiry time.
         beside: companion entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
         answer: the reply to store with the operation id.
-        is_batch: True if the update changes several entries, or has a ttl or an operation id and is neither a turn nor
-            a linearizable write. Those two check for duplicates themselves.
+        is_batch: True if the update changes several entries. Also True if it has a ttl or an operation id, except for
+            turns and linearizable writes, which check for duplicates themselves.
         worked_out: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
@@ -101,7 +101,10 @@ class Update:
 
     @property
     def only_looks(self) -> bool:
-        """Whether the update is read-only. It then confirms a linearizable register, and rewrites it if necessary."""
+        """Whether the update is read-only.
+
+        Such an update confirms the current value of a linearizable register, and rewrites that value if necessary.
+        """
         return not self.operations and not self.is_batch
 
     def leaving(self, beside: Sequence[Part]) -> "Update":

@@ -39,7 +39,7 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
 from crdtmesh.replication.update import Part, Update
 
-# Empty entries that were created for turns and never written are dropped once there are this many (700 bytes each).
+# A turn creates an empty entry (700 bytes) for a missing key. After this many, those never written are dropped.
 UNTOUCHED_MAX: Final = 1_024
 
 _Part = tuple[Entry, Sequence[Operation]]
@@ -82,11 +82,14 @@ class Updates:
         self._untouched_max = UNTOUCHED_MAX
         # Returns the companion entries that must be removed together with an expired entry.
         self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
-        # Returns the voters' median clock for a reading of the local wall clock.
+        # Converts a reading of the local wall clock to the median of the voters' clocks.
         self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
 
     def ids_now_ms(self, wall_ms: int) -> int:
-        """Returns the time by which operation ids expire. One clock that is ahead must not make a node forget them."""
+        """Returns the current time for deciding whether an operation id has expired.
+
+        It is the earlier of the local clock and the voters' median clock, so one fast clock cannot expire ids early.
+        """
         return min(wall_ms, self.agreed_ms(wall_ms))
 
     def ids_until_ms(self, wall_ms: int) -> int:
@@ -193,7 +196,7 @@ class Updates:
         return False
 
     def unmeasured(self, update: Update) -> list[OffloadedRow]:
-        """Returns the rows to encode in a thread before an update, for the large entries that it must measure.
+        """Returns work that encodes, in a thread, each large entry whose size the update will have to measure.
 
         Measuring an entry is O(1) once its row is encoded.
         """
@@ -260,8 +263,8 @@ class Updates:
         """Validates an update, and removes its entries if they have expired.
 
         Returns:
-            None if the update is a duplicate. Otherwise the shard, the parts including companion entries, the existing
-            entry of each part or None, and the keys whose ttl is renewed with their ttls.
+            None if the update is a duplicate. Otherwise a tuple of: the shard; the parts, including companion entries;
+            each part's existing entry or None; and a (key, ttl) pair for each ttl to set.
         """
         operation_id, updates = update.operation_id, update.parts
         self._begin(wall_ms)
@@ -388,7 +391,7 @@ class Updates:
         return None if checked == NO_EXPIRY_MS and self._expiry.of(key) is None else checked
 
     def _as_it_is(self, key: EntryKey) -> Entry:
-        """Returns an entry for a reply. For a missing key, returns an empty entry that is not stored."""
+        """Returns the entry to report for a duplicate update. For a missing key, this is a temporary empty entry."""
         found = self._systems.entry(key)
         if found is None:
             shard, found = self.make(key)

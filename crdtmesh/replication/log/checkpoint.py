@@ -22,8 +22,8 @@ log are still there.
 
 The rows of entries that were dropped since the previous checkpoint are deleted only in step 3, because the old index
 rows refer to them. An entry that is recreated before then gets its old number, so it never has two rows. If it was
-recreated after step 1, step 3 also writes its row, because the old row may contain elements whose removal is in the
-deleted part of the log.
+recreated after step 1, step 3 also rewrites its row. Otherwise the old row could bring back removed elements, because
+the log rows that removed them are deleted.
 """
 
 from collections import deque
@@ -57,8 +57,9 @@ PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
 SHARD_KIND: Final = b"s"
 
-# The entries of a job go back to being rows once they are written, because most jobs wait or have ended and a row takes
-# a quarter of the memory. Larger entries are left alone: they are mostly payload, and a thread may be working on them.
+# Job entries up to this size are kept in memory as encoded rows once they are written. Most jobs are waiting or have
+# ended, and a row takes a quarter of the memory. Larger entries are left alone: they are mostly payload, and a thread
+# may be working on them.
 _REPACKED_BYTES_MAX: Final = 4_096
 
 # Dot ranges per index row. At about 6 bytes each, a row is at most about 400 kB.
@@ -73,7 +74,7 @@ class PeersRow(NamedTuple):
     """The row that stores node names, separated by zero bytes. Commit a01a7e5 understands only the first name.
 
     Attributes:
-        reconciled_node: the name of the node that has caught up on this disk since the disk was empty; empty if none.
+        reconciled_node: this node's name, once it has caught up with a peer using this disk. Empty until then.
         unlisted: peers that have been linked but have not yet been seen on a voter list.
     """
 
@@ -94,7 +95,7 @@ class PeersRow(NamedTuple):
 # A row above this size stays cached until the fingerprints have used it too, because encoding it is slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# In the size of the log, an event counts as at most _EVENT_BYTES, but a row counts as at least an eighth of its size.
+# Weights for `counted_bytes`: an event counts as at most _EVENT_BYTES, and a row as at least an eighth of its size.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 

@@ -1,7 +1,8 @@
 """Commit barrier: holds back tickets and messages until all events that they could reveal are on disk.
 
-The records of one flush form a *commit group*. A ticket or message waits for the newest group, open or in flight, that
-has such events. If there is no such group, it is released immediately. Every step is O(1) per ticket.
+The records of one flush form a *commit group*. A *ticket* is a caller's handle for awaiting the disk. A ticket or
+message waits for the newest unwritten group that has events which it could reveal. If there is no such group, it is
+released immediately. Every step is O(1) per ticket.
 """
 
 from collections import deque
@@ -16,7 +17,7 @@ Send = tuple[str | None, bytes]
 
 
 class OwnCopy(NamedTuple):
-    """An internal ticket that waits for the local disk, on behalf of a batch of quorum requests or of a local read.
+    """An internal ticket with which a local read, or a batch of quorum requests, waits for the local disk.
 
     Attributes:
         number: identifies the batch; 0 for a read.
@@ -62,7 +63,7 @@ class CommitBarrier:
 
     @property
     def is_awaited(self) -> bool:
-        """Whether a ticket or message waits for a closed group. Nothing waits for a group of only peers' pushes."""
+        """Whether a ticket or message waits for a closed group. A group with only peers' pushes has no waiters."""
         return any(group.tickets or group.sends for group in self._pending)
 
     def record(self, record: Record) -> None:
@@ -71,7 +72,7 @@ class CommitBarrier:
         self.expect()
 
     def defer(self, record: Record) -> None:
-        """Adds a record that later tickets and messages wait for, but that forces no write until one of them does."""
+        """Adds a record without forcing a write. The next ticket or message waits for it, which forces the write."""
         self._open.records.append(record)
         self._latest = self._open
 

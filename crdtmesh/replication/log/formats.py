@@ -1,7 +1,7 @@
-"""Store formats: which entries an earlier version would misread, and the `RequireFormat` record that says so.
+"""Detects entries that earlier versions would misread, and raises the store's format so that they refuse to open it.
 
 A store keeps the oldest format that describes its data, so a node can be rolled back until it first stores something
-new. `EventWriter` shows every changed entry to the `FormatTracker`, whether the change is local or came from a peer.
+new. `EventWriter` passes every changed entry to the `FormatTracker`, whether the change is local or came from a peer.
 The tracker adds a `RequireFormat` record to the commit group that holds the change.
 
 To declare a new kind of entry, add a line to one of the three tables. They match the structure of an entry, never the
@@ -29,7 +29,7 @@ KEY_MARKS: Final[Mapping[str, int]] = {
     f"{SEPARATOR}cron{SEPARATOR}": 5,
     f"{SEPARATOR}part{SEPARATOR}": 6,
 }
-"""Formats by a part of an entry's key. Each part contains `SEPARATOR`, which users' keys cannot contain."""
+"""The format needed if a key contains this marker. Each marker includes `SEPARATOR`, so users' keys never match."""
 
 STATE_TAGS: Final[Mapping[str, int]] = {
     EVENTS_TAG: 5,
@@ -37,16 +37,16 @@ STATE_TAGS: Final[Mapping[str, int]] = {
     ROWS_TAG: 6,
     PINS_TAG: 6,
 }
-"""Formats by the name of a tag in an opaque state."""
+"""The format needed if an opaque state has this tag."""
 
 STATE_URLS: Final[Mapping[str, int]] = {
     LINEARIZABLE_URL: 3,
 }
-"""Formats by the type URL of an opaque state."""
+"""The format needed if an opaque state has this type URL."""
 
 
 class FormatTracker:
-    """Requires each format once per run. The store ignores a format that it already has.
+    """Adds one `RequireFormat` record per format and run. The store ignores a format that it already has.
 
     Args:
         add_record: adds a record to the open commit group.
@@ -59,14 +59,14 @@ class FormatTracker:
         self._candidates = _names_above(FORMAT_FIRST)
 
     def require(self, version: int) -> None:
-        """Raises the store's format to `version` with the open commit group."""
+        """Raises the store's format to `version`, as part of the open commit group."""
         if version > self._required:
             self._required = version
             self._candidates = _names_above(version)
             self._add_record(RequireFormat(version))
 
     def check(self, name: EntryName, store: Any) -> None:
-        """Requires the format that an entry needs; `store` is its CRDT state, or that of a delta."""
+        """Raises the format on disk if an entry needs that. `store` is the CRDT state of the entry or of a delta."""
         self._check_key(name.key)
         if name.type_name == REGISTER_TYPE and self._candidates:
             for cell in store.values():

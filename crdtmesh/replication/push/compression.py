@@ -6,9 +6,10 @@ full. This takes 16 to 30 bytes instead of 70. The receiver restores the exact b
 
 A reference is identified by a hash of its bytes, not by a counter on which the two sides could disagree. Both sides
 keep the last REFERENCES_MAX small uncompressed pushes in LRU order, so they evict the same references. A peer gets
-compressed pushes only after it has sent PUSH_RESET, which it does when the link comes up. If it lacks the reference,
-that is sent first, which is harmless because applying an event twice changes nothing. If a reference is missing anyway,
-the push is lost: the receiver sends PUSH_RESET, gets the references again, and is repaired by anti-entropy.
+compressed pushes only after it has sent PUSH_RESET, which it does when the link comes up. If the peer lacks the
+reference push, the sender sends it first. This is harmless, because applying an event twice changes nothing. If a
+reference is missing anyway, the push is lost: the receiver sends PUSH_RESET, gets the references again, and is repaired
+by anti-entropy.
 """
 
 from typing import Final, NamedTuple, TypeVar
@@ -91,7 +92,7 @@ class Compressor:
     def begin(self, peer: str) -> bool:
         """Records that a peer accepts compression and has no references.
 
-        Returns True if this resets an earlier call.
+        Returns True if the peer was already accepting compression, so that this call is a reset.
         """
         was_reading = peer in self._held
         self._held[peer] = {}
@@ -107,7 +108,10 @@ class Compressor:
         self._held.pop(peer, None)
 
     def compress(self, message: bytes) -> Compressed | None:
-        """Compresses a push or makes it a new reference. Returns None if it is too large or no peer accepts that."""
+        """Compresses a push, or makes it a new reference push.
+
+        Returns None if the push is too large, or if no peer accepts compression.
+        """
         if len(message) > COMPRESSED_BYTES_MAX or not self._held:
             return None
         push = _ReferencePush(message)
@@ -137,7 +141,7 @@ class Compressor:
 
 
 def _difference(reference: list[Scalar], items: list[Scalar]) -> bytes | None:
-    """Encodes each differing item as the number of equal items skipped before it and its new value.
+    """Encodes the items that differ from the reference, as pairs of (number of equal items skipped, new value).
 
     For integers, the value is the difference. Returns None if a difference is too large to encode.
     """

@@ -39,8 +39,8 @@ def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
         events: events of one shard and replica id, ordered by dot.
 
     Returns:
-        Events with the same effect, ordered by first dot. Multi-key events are unchanged, and events of their keys are
-        not merged across them, so that they stay atomic.
+        Events with the same effect, ordered by first dot. To stay atomic, a multi-key event is never merged. It also
+        separates the earlier events of its keys from the later events.
 
     Complexity: O(deltas).
     """
@@ -131,9 +131,9 @@ def _sections(events: Sequence[tuple[int, Event]]) -> list[ShardEvents]:
 class Outbox:
     """Queues payloads for linked peers until the driver takes them.
 
-    The first push after a pause is sent immediately. Pushes that follow soon after are batched, because a peer spends
-    half of the time for a single push on waking up. Any other message flushes the batch, so that a voter is never asked
-    about an event that it has not been sent.
+    The first push after a pause is sent immediately. Pushes that follow soon after are batched, because waking up is
+    half of a peer's cost for a single push. Any other message flushes the batch, so that a voter is never asked about
+    an event that it has not been sent.
 
     Args:
         bytes_max: limit on the queued pushes of one peer. Repairs have their own flow control.
@@ -184,7 +184,7 @@ class Outbox:
             self._compressor.forget(peer)
 
     def reset_references(self, peer: str) -> None:
-        """Handles an PUSH_RESET.
+        """Handles a PUSH_RESET: the peer accepts compressed pushes and has no reference pushes.
 
         A repeated PUSH_RESET means that the peer could not decompress a push, so it is marked as lagging.
         """

@@ -1,6 +1,6 @@
 """Push tree: forwards events from neighbour to neighbour, for links where bandwidth matters more than latency.
 
-A replica sends each neighbour one batch per system and `push_interval_ns`. The batch has all local and remote events
+A replica sends each neighbour one batch per system every `push_interval_ns`. The batch has all local and remote events
 that arrived since the previous batch, except those that came from that neighbour. The first batch after a pause is sent
 immediately. Events of many replicas thus share a message, and each event crosses a link only once.
 
@@ -31,8 +31,8 @@ _BATCH_BYTES_MAX: Final = 256 * 1024
 # Batches with more events than this are never split into single-event pushes for compression.
 _SEPARATE_MAX: Final = 32
 
-# Repairs leave gaps in the set of pushed dots. The gaps are filled in once the set has this many interval bounds (64
-# KiB) in addition to two per replica id.
+# Limit on the interval bounds (64 KiB) in the set of pushed dots, not counting two per replica id. Events that arrive
+# by repair leave gaps in that set. Above the limit, the gaps are marked as pushed.
 _BOUNDS_MAX: Final = 2048
 
 
@@ -146,8 +146,8 @@ class Relay:
         """Returns the events for a peer, grouped into messages.
 
         A push compresses well only against a similar earlier push (`push.compression`), and with many replicas there
-        are too many combinations of writers. A batch is therefore one message only if it has the same writers as the
-        previous batch, or is large. Otherwise each event is its own message.
+        are too many combinations of writers. A batch is therefore sent as one message only if it is large or has the
+        same writers as the previous batch. Otherwise each event is its own message.
         """
         events = batch.for_peer(system, peer)
         replicas = [event.first >> DOT_BITS for _, event in events]

@@ -5,6 +5,6 @@ context, so an entry needs no version vector and a removal leaves no tombstone. 
 dots. A *companion entry* is a hidden entry in the same shard that holds another entry's expiry time, operation ids or
 outbox calls, so that one event can change both.
 
-For each shard, trim point <= applied set <= known set, and the dot index maps every known dot above the trim point to
-its entry. Read `shard` first, which explains these invariants, then `events` and `entry_table`.
+Each shard has three nested sets of dots: trim point <= applied set <= known set. The dot index maps every known dot
+above the trim point to its entry. Read `shard` first, which explains these invariants, then `events` and `entry_table`.
 """

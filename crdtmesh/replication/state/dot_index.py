@@ -75,7 +75,10 @@ class DotIndex:
             yield max(first, firsts[position]), min(last, lasts[position]), numbers[position]
 
     def last_of(self, number: int, *, runs_max: int) -> dict[int, int]:
-        """Returns an entry's last indexed dot number for each replica. Searches only the `runs_max` newest ranges."""
+        """Returns an entry's last indexed dot number for each replica.
+
+        Searches only the newest ranges of each replica, about `runs_max` in total.
+        """
         found: dict[int, int] = {}
         share = max(1, runs_max // max(1, len(self._origins)))
         for replica, origin in self._origins.items():

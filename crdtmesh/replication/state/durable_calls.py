@@ -2,7 +2,7 @@
 
 A node therefore has either both a turn's state and the calls that the turn requested, or neither. The entry is hidden
 from readers. It is written once, and cleared when the call no longer needs it (`runtime.durable`). If the call becomes
-a dead letter, the event that clears it also stores it under the key `given_up`, in the same shard.
+a dead letter, the event that clears it also stores it in the same shard, under the key that `given_up` returns.
 """
 
 from typing import Final
@@ -14,7 +14,7 @@ CALLS_MARK: Final = f"{SEPARATOR}calls{SEPARATOR}"
 """Separates the key of a state from the name of an outbox call."""
 
 DEAD_LETTER_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
-"""Separates the key of a state from the name of a dead letter. Ends the key if the call had a standalone entry."""
+"""Separates the key of a state from the name of a dead letter. The name is empty if the call was not an outbox call."""
 
 JOB_PREFIX: Final = "job\x1f"
 """In the system `_mesh`, the start of the keys of a job's record and of its companion entries."""

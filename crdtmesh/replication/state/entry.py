@@ -64,8 +64,8 @@ class Entry:
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.
         changes: the log in which `recent_changes` records the entry's changes, if any.
-        row: the cached encoded row, or empty. It is dropped when the entry changes, and once both the checkpoint and
-            the fingerprints have used it.
+        row: the cached encoded row, or empty. It is dropped when the entry changes, or when both the checkpoint and the
+            bucket hashes have used it.
     """
 
     __slots__ = (

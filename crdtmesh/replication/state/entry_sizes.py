@@ -33,8 +33,9 @@ _SCALARS: Final = frozenset({int, float, bool, str, bytes, type(None)})
 def length_of(view: EntryView) -> int:
     """Returns the approximate encoded size of an entry, for deciding whether to offload work on it.
 
-    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The store is
-    therefore inspected if that is cheap: if it has few parts (a few microseconds), or is a set or a document.
+    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The store
+    itself is therefore inspected when that is cheap: for sets, documents, and stores with few parts (a few
+    microseconds).
     """
     estimate = view.size_bytes
     if estimate <= _ESTIMATED_BYTES_MAX:

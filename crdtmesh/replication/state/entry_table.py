@@ -31,9 +31,9 @@ _NOTHING: Final[Mapping[bytes, int]] = MappingProxyType({})
 class EntryTable:
     """The entries of a shard. Each entry keeps its number for its whole lifetime.
 
-    Rows on disk refer to the number of a dropped entry until `settle`. If the entry is recreated before that, it gets
-    its old number back. Other entries can get the number only after `settle`. This ensures that no name and no number
-    ever has two rows.
+    After an entry is dropped, rows on disk still refer to its number until a checkpoint calls `settle`. The number
+    therefore stays reserved: the entry gets it back if it is recreated, and no other entry can take it. This ensures
+    that the disk never has two rows for one name or one number.
 
     Args:
         table: the replica ids of the shard's dots.
@@ -157,12 +157,15 @@ class EntryTable:
         return None if entry is None or entry.is_bottom else entry
 
     def packed(self, number: int) -> bytes | None:
-        """Returns an entry's row if the entry is packed and has no separate pieces, otherwise None."""
+        """Returns the row of a packed entry. None if the entry is decoded, or is a document stored in several rows."""
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
     def repack(self, entry: Entry, row: bytes) -> None:
-        """Replaces an entry by its current, complete row, unless the entry has state that a row does not hold."""
+        """Replaces a decoded entry by `row`, its current and complete encoding, to save memory.
+
+        Does nothing if the entry is dirty, hidden, empty, recently recreated, or has an open snapshot.
+        """
         is_busy = entry.is_dirty or entry.is_hidden or entry.is_bottom or entry.open_snapshot is not None
         if not is_busy and entry.name not in self._returned and self._numbered[entry.number] is entry:
             self._numbered[entry.number] = row
@@ -236,7 +239,11 @@ class EntryTable:
             raise LimitExceeded(f"a shard of {self._system!r:.64} holds {ENTRIES_PER_SHARD_MAX} entries, its limit")
 
     def takes_row(self, name: tuple[str, str]) -> bool:
-        """Returns True if `add_row` may be used: the name is new, and no dropped entry's version must be continued."""
+        """Returns True if `add_row` may be used for this name.
+
+        The name must be new. Also, no changed entry may have been dropped in this run, because a packed entry starts at
+        version 1 and could repeat a version of the dropped entry.
+        """
         return self._number_of(name) is None and name not in self._dropped and not self._version
 
     def add_row(self, name: EntryName, data: bytes) -> int:
@@ -407,7 +414,7 @@ class EntryTable:
     def _ordered(self, type_name: str) -> list[bytes]:
         """Returns the sorted keys of a type.
 
-        If no key was removed, new keys are at the end of the dict and are merged.
+        The order is cached. If keys were only added since, the new keys are merged in from the end of the dict.
         """
         numbers = self._by_type[type_name]
         removals, keys = self._orders.get(type_name, (-1, []))

@@ -53,13 +53,16 @@ class Event(NamedTuple):
 
 
 class EntryState(NamedTuple):
-    """The part of a sender's entry that is newer than a vector that both sides share. It can be joined on its own.
+    """The part of an entry that a repair sends: what is newer than a version vector that both sides have applied.
+
+    It can be joined on its own.
 
     Attributes:
         name: identifies the entry.
         store: the part of the dot store that the vector does not cover.
         context: the entry's dots that the vector does not cover. It may include further dots of the same entry.
-        unapplied: the dots in `context` that the sender knows are superseded, but whose events it has not applied.
+        unapplied: the dots in `context` whose events the sender has not applied. It only knows that they are
+            superseded.
     """
 
     name: EntryName
@@ -80,7 +83,7 @@ class Offered(NamedTuple):
         known: the sender's known set.
         applied: the sender's applied set.
         low: the sender's trim point.
-        late: the dots of `known` that the receiver learned from elsewhere after it compared the bucket hashes.
+        late: the dots of `known` that reached the receiver by another route after the two sides compared their entries.
     """
 
     known: CausalContext
@@ -109,5 +112,5 @@ def combined_context(base: CausalContext, states: Sequence[EntryState]) -> Causa
 
 
 def are_applied(states: Sequence[EntryState], applied: CausalContext) -> bool:
-    """Returns True if all events of these states are already applied, which happens if several peers send them."""
+    """Returns True if all events in these states are already applied, as when several peers send the same repair."""
     return all(state.context.issubset(applied) for state in states)

@@ -5,8 +5,8 @@ update that set or raised it. Each node compares it with its own clock, but the 
 ordinary event *removes* it, as an observed remove of both entries. Clock skew and long-absent nodes therefore never
 resurrect a removed entry. An update that the remover had not seen survives with its own expiry time.
 
-One node writes the removal (`quorum.expiry_removal`). It first asks all voters for their applied events, because one of
-them may have extended the ttl.
+One node writes the removal (`quorum.expiry_removal`). It first asks all voters for their applied events, because a
+voter may have extended the ttl.
 
 Every update with a ttl rewrites the expiry entry, even if the time is unchanged. An update that is concurrent with the
 removal therefore leaves either both entries or neither. One case needs an extra rule. A write of the expiry entry
@@ -18,9 +18,9 @@ supersedes earlier writes, so a node can have the expiry time of a later update 
 A node therefore removes an entry only if it has applied all events that the expiry entry has superseded. If such an
 event was lost with a disk, the entry stays hidden and is not removed until it is written again.
 
-The entry that holds a key's operation ids (`operation_ids`) is removed in the same way, once it has received no new id
-for the retention time of an id. That time is measured on the monotonic clock, from when this node saw the last id, so
-that a wrong wall clock cannot make a retry unsafe.
+The entry that holds a key's operation ids (`operation_ids`) is removed in the same way, after OPERATION_ID_MS without a
+new id. That time is measured on the monotonic clock, from when this node saw the last id, so that a wrong wall clock
+cannot make a retry unsafe.
 """
 
 from collections.abc import Callable
@@ -52,9 +52,9 @@ GRACE_MS: Final = 2_000
 """Delay between expiry and removal. It lets timely updates arrive from nodes whose clocks lag by less than this."""
 
 TAKEOVER_MS: Final = 10_000
-"""How long each node waits for the preceding node to remove an entry.
+"""Nodes try to remove an expired entry one after another. Each waits this long for the node before it.
 
-Longer than reconnecting after a restart takes.
+The wait is longer than a restarted node needs to reconnect.
 """
 
 NEVER_DUE_MS: Final = 1 << 62
@@ -180,7 +180,7 @@ class Expiry:
             self._show(key)
 
     def _stated_ms(self, key: EntryKey) -> int | None:
-        """Returns the expiry time embedded in an entry's value, or else that in its companion entry, or None."""
+        """Returns an entry's expiry time, or None. A time embedded in the value overrides the companion entry."""
         shard = self._systems.find_for(key)
         if shard is None:
             return None
@@ -228,7 +228,7 @@ class Expiry:
         return found
 
     def expiring_ms(self, key: EntryKey) -> int | None:
-        """Returns the expiry time of a dequeued entry. None if it no longer expires or holds operation ids."""
+        """Returns the expiry time of a key from `pop_due`. None if it holds operation ids, or no longer expires."""
         expires_ms = self._due.get(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
             del self._due[key]  # the register now has a value that does not expire

@@ -23,11 +23,12 @@ from crdtmesh.replication.state.unknown_types import canonical
 
 HASH_BYTES: Final = 16
 
-# Attempts to encode a large entry in a thread. If all remaining entries changed during every attempt, they are hashed
-# on the loop, because otherwise one of them would always be outstanding.
+# Limit on the attempts to encode a large entry in a thread. An attempt fails if the entry changes meanwhile. Once only
+# entries at this limit remain, they are hashed on the loop, because otherwise hashing might never finish.
 _ATTEMPTS_MAX: Final = 4
 
-# This many encoded bytes count as one more entry, so a step of 512 entries costs about as much as a checkpoint slice.
+# In the budget of `hash_pending`, this many encoded bytes count as one more entry. A step of 512 entries then costs
+# about as much as a checkpoint slice.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(HASH_BYTES)
@@ -95,7 +96,7 @@ class Fingerprints:
         self._unhashed += numbers
 
     def forget(self, entry: Entry) -> None:
-        """Removes an empty entry that is about to be dropped from the bucket hashes."""
+        """Removes an empty entry from the bucket hashes. Call it before the entry is dropped."""
         self._replace(entry.number, entry.name, _NOTHING)
 
     def bucket(self, name: tuple[str, str], number: int) -> int:

@@ -49,8 +49,8 @@ class Answer(NamedTuple):
 
     Attributes:
         type_url, payload: the fields of a protobuf `Any`.
-        stamp: for an opaque state, the stamp of the write whose value contains the id. Such a reply does not prove that
-            the operation took effect, because that write may have lost to a concurrent write.
+        stamp: for an opaque state, the stamp of the write that recorded the id. A reply with a stamp does not prove
+            that the operation took effect, because that write may have lost to a concurrent write.
     """
 
     type_url: str = ""
@@ -87,8 +87,8 @@ def check_operation_id(operation_id: str) -> None:
 def kept_until_ms(clock: HybridClock, wall_ms: int) -> int:
     """Returns the expiry time for an id that is recorded now.
 
-    It is based on the hybrid clock. If the wall clock was briefly set back, an id based on it would expire as soon as
-    the clock is corrected, before the retry arrives.
+    It is based on the hybrid clock. The wall clock would be unsafe: an id recorded while that clock is set back would
+    expire as soon as the clock is corrected, before the retry arrives.
     """
     return clock.latest_ms(wall_ms) + OPERATION_ID_MS
 
@@ -104,7 +104,8 @@ def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> b
 def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> Answer:
     """Returns the reply that is stored for an id, or NO_ANSWER.
 
-    An opaque state may have several. The latest is returned, because no write repeats an operation that took effect.
+    An opaque state may have several replies for one id. The latest is returned, because an operation is not run again
+    once it has taken effect.
     """
     return max(_answers(kept, operation_id, wall_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
 

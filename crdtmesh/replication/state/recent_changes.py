@@ -115,8 +115,8 @@ class RecentChanges:
         is_on: whether changes are recorded. False while the log is replayed at startup.
         at_ms: wall-clock time of the current change.
         size_bytes: approximate size of each delta of the current change.
-        cause: the cause of the current change, in a format that the replica's owner defines. Whoever sets it must reset
-            it.
+        cause: the cause of the current change, in a format that the replica's owner defines. The code that sets it must
+            also reset it.
     """
 
     def __init__(self, bytes_max: int = CHANGES_BYTES_MAX) -> None:
@@ -146,7 +146,7 @@ class RecentChanges:
                 return
             log = self._begin(entry, known)
         changes, size_bytes = log.changes, _CHANGE_BYTES
-        if log.context is None:  # no copy to replay on, so do not keep the store: freeing large deltas is slow
+        if log.context is None:  # no replay is possible, so omit the delta's store, which is slow to free if large
             delta = Delta(None, delta.context)
         else:
             size_bytes += self.size_bytes

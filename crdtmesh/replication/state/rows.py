@@ -21,7 +21,7 @@ from crdtmesh.replication.state.unknown_types import read_store, type_of, write_
 _TEXT_WIDTHS: Final = {0xD9: 1, 0xDA: 2, 0xDB: 4}
 _BINARY_WIDTHS: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4}
 
-# The offset of the names in a row with up to 15 replica ids, by the three bytes between the item count and the ids.
+# For rows with up to 15 replica ids: maps bytes 1 to 3 (the format and the length of the ids) to the key's offset.
 _NAMES_AT: Final = {bytes((FORMAT, 0xC4, size)): 4 + size for size in range(0, 256, 16)}
 
 # For msgpack strings of less than 32 bytes: the total size including the first byte, by first byte.
@@ -84,7 +84,7 @@ def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
 
 
 def require_below(context: CausalContext, low: CausalContext) -> None:
-    """Checks that a peer's row has dots, and that all of them are within the trim point of the peer's offer.
+    """Checks that a row from a shard transfer has dots, and that none is above the sender's trim point `low`.
 
     Raises:
         CodecError: the check failed. The row must be discarded.
@@ -129,7 +129,7 @@ def is_bottom_in(data: bytes) -> bool:
 
 
 def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
-    """Returns a row's name and the result of `unknown_types.canonical` for its entry, without decoding the store.
+    """Returns a row's name and its canonical store bytes (`unknown_types.canonical`), without decoding the store.
 
     This works because a row is the canonical encoding of the store with the two names inserted. The bytes are None if
     the entry is empty or its type is not built in (and therefore sealed).
@@ -143,7 +143,7 @@ def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
 
 
 def single_write_in(data: bytes) -> list[Any] | None:
-    """Fast path for a register with exactly one write: returns a list with its undecoded value item, otherwise None.
+    """Returns a one-item list with a register's undecoded value, or None unless it has exactly one write.
 
     Raises:
         CodecError: the row is malformed.

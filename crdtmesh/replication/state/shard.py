@@ -20,7 +20,7 @@ These rules hold:
 - *The context of a repaired entry includes the events that both sides have applied* (`base`). Otherwise an element from
   these events would survive although the sender has superseded it.
 - *A replica that lacks trimmed events needs a shard transfer* (`take_over`). It receives all entries that differ, and
-  absorbs the sender's contexts only together with the last of them.
+  absorbs the sender's contexts only once all these entries have arrived.
 - *An event is applied atomically.*
 
 Invariants: all live dots are in C, E is a subset of C, L is a subset of E, and every dot of C above L is in the index.
@@ -368,9 +368,10 @@ class Shard:
 
         Args:
             offered: the sender's contexts.
-            states: the sender's entries that may differ from ours, or that own a dot which is new to us.
-            is_sent: returns True for a name whose bucket was sent. Such an entry is empty at the sender if it is
-                missing from `states`. Other missing entries are equal on both sides.
+            states: the sender's entries that may differ from the local entries, or that have a dot which is unknown
+                here.
+            is_sent: returns True if the sender sent the hash bucket of an entry name. An entry missing from `states` is
+                empty at the sender if its bucket was sent, and equal on both sides otherwise.
             rows: further entries, as packed rows. They must be new here, and within the sender's trim point.
 
         Returns:
@@ -424,7 +425,8 @@ class Shard:
     def _remove_late(self, late: CausalContext, present: set[Entry]) -> list[Change]:
         """Removes elements that arrived here after the bucket hashes were compared, but that the sender has removed.
 
-        The sender knows their dots, yet did not send their entry, so its entry equals ours before they arrived.
+        The sender knows their dots but did not send their entry. Its copy therefore equals the local entry as it was
+        before these elements arrived, which means that the sender has removed them.
         """
         owners = {number for first, last in late.intervals() for _, _, number in self.owners_within(first, last)}
         changes: list[Change] = []

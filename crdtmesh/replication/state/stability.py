@@ -2,8 +2,8 @@
 
 Normally the index is trimmed up to the stability floor: the events that all members have applied, as shown by their
 vectors or by equal digests. The members are the system's voters, reachable or not, and all linked peers. If there are
-no voters, every peer that was linked in this run is a member. An unreachable member holds the floor back, which costs
-only index space, and limits on the number and age of dot ranges bound that space.
+no voters, every peer that was linked in this run is a member. An unreachable member holds the floor back. This costs
+only index space, which is bounded by `index_runs_max` and `index_age_ns`.
 
 A peer that lacks trimmed events gets a shard transfer (`transfer`), so a wrong floor costs bandwidth but never causes
 divergence. A voter that has never had a peer trims everything, because deleted and expired entries would otherwise stay
@@ -19,7 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# The applied set is sampled at every eighth of the size and age limits, so that reaching a limit trims about an eighth.
+# Samples of the applied set per size or age limit. When a limit is reached, the index is trimmed up to the oldest
+# sample, which drops about an eighth of it.
 _SAMPLES = 8
 
 ShardName = tuple[str, int]
@@ -34,7 +35,7 @@ class _Sample(NamedTuple):
 
 
 class Trimmer:
-    """Trims the events that all members have applied from the dot indexes.
+    """Trims the dot indexes: drops the events that all members (voters and linked peers) have applied.
 
     Attributes:
         next_ns: when `tick` next has work to do.
@@ -82,7 +83,10 @@ class Trimmer:
         return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
 
     def floor(self, shard: Shard) -> CausalContext:
-        """Returns the gapless prefixes that all members have applied. Empty until every member has reported."""
+        """Returns the events that all members have applied, up to the first gap of each replica id.
+
+        The result is empty until every member has reported its applied set.
+        """
         members = self._members(shard.system)
         reports = self._reports.get((shard.system, shard.number), {})
         for gone in [peer for peer in reports if peer not in members]:
@@ -109,7 +113,7 @@ class Trimmer:
 
         Args:
             shards: all shards of the replica.
-            is_held: returns True for a shard whose index a shard transfer or a checkpoint needs unchanged.
+            is_held: returns True if a shard must not be trimmed now, because a transfer or checkpoint uses its index.
 
         Returns:
             The shards that were trimmed.

@@ -58,7 +58,7 @@ class SystemSummary(NamedTuple):
 
 
 def co_located(key: str) -> str:
-    """Returns the part of a key that selects its shard: the text in its first braces if any, otherwise the key.
+    """Returns the part of a key that selects its shard: the text in its first braces, or else the whole key.
 
     The suffix of a companion entry is ignored, so that it is in the same shard as its entry.
     """
@@ -259,7 +259,7 @@ class Systems:
         return None if entry is None or entry.is_hidden else entry
 
     def entries(self, system: str, prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
-        """See `Replica.entries`."""
+        """Yields the entries with a key prefix, except empty, expired and companion entries; see `Replica.entries`."""
         shards = self._systems.get(system) or ()
         found = merge(*(shard.entries.sorted(prefix, after) for shard in shards), key=lambda entry: entry.name)
         for entry in found:
@@ -317,7 +317,7 @@ class Systems:
         )
 
     def keep(self, system: System) -> None:
-        """Adds a draft to the known systems. Call it only after a message has passed all checks that can refuse it.
+        """Registers a system that `draft` created. Call it only after the message that names it has been validated.
 
         Raises:
             LimitExceeded: see `require_slot`.

@@ -19,7 +19,7 @@ from crdtmesh.replication.state.events import AnyType
 
 
 def type_of(name: str) -> AnyType:
-    """Returns the data type with this name, or a placeholder type that only stores and forwards it if it is unknown."""
+    """Returns the data type with this name. An unknown name gets a placeholder that only stores and forwards data."""
     try:
         return registry.get(name)
     except UnknownType:
@@ -53,8 +53,8 @@ def read_store(reader: Reader, data_type: AnyType) -> Any:
 def canonical(data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
     """Returns bytes that are equal for equal stores on every node, whether or not the node knows the type.
 
-    For a sealed store, only the dots are encoded. This is enough because a dot has exactly one content, and necessary
-    because a node that does not know the type cannot encode the content canonically.
+    For a sealed store, only the dots are encoded. A node that does not know the type cannot encode the content
+    canonically, and the dots are enough because each dot identifies exactly one content.
     """
     if registry.is_built_in(data_type.name):
         return deltas.encode_store(data_type, store, table)
