@@ -174,7 +174,7 @@ def turns_leave_calls(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=15),
+    Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=21),
     Planted(forget_what_a_kept_call_is, turns_leave_calls, first=8),
     Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=39),
     Planted(keep_calls_before_their_turn_counts, scenario="kept_call_of_a_lost_turn"),

@@ -240,6 +240,6 @@ PLANTED: Sequence[Planted] = (
     Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=8),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
-    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines),
+    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines, first=9),
 )
 """The bugs of this module."""
