@@ -160,7 +160,7 @@ def named(kind: Any, type_name: str = "PNCounter", *, key: str = "stock", **more
 async def test_entries_are_read_changed_and_removed_as_by_the_way_of_all_calls() -> None:
     quick, other = Node(), Node()
     for node in (quick, other):  # a majority of one, which swaps ask
-        node.engine.found()
+        node.engine.create_mesh()
         node.engine.runtime.use_ballots(has_ballots=True)
     one, two = values.data_from_plain(1), values.data_from_plain("two")
     for request in (
