@@ -432,7 +432,7 @@ class Updates:
         view: Snapshot | None,
         made: Sequence[Entry] = (),
     ) -> tuple[EventRun | None, list[Change]]:
-        """Applies operations on several entries as one event, and drops the entries in `made` that stayed empty.
+        """Applies operations on several entries as one event, and drops the new entries (`made`) that stayed empty.
 
         Raises:
             LimitExceeded: the event has more keys than peers accept; nothing was changed.

@@ -42,7 +42,7 @@ Runs = list[tuple[Dot, Dot]]
 
 
 class RepairSession:
-    """Sends one peer the entries of one shard for which it lacks events, chunk by chunk.
+    """Repairs a peer's copy of a shard: sends, in chunks, the entries whose events the peer lacks.
 
     Args:
         shard: the local shard.

@@ -66,7 +66,7 @@ class FormatTracker:
             self._add_record(RequireFormat(version))
 
     def check(self, name: EntryName, store: Any) -> None:
-        """Raises the format on disk if an entry needs that. `store` is the CRDT state of the entry or of a delta."""
+        """Upgrades the format on disk if an entry needs that. `store` is the CRDT state of the entry or of a delta."""
         self._check_key(name.key)
         if name.type_name == REGISTER_TYPE and self._candidates:
             for cell in store.values():

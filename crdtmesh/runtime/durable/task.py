@@ -87,7 +87,7 @@ class Source(Protocol):
         """Returns the partitions that have gained due tasks, or lost their last task, since the previous call."""
 
     def next_ns(self) -> int | None:
-        """Returns when `take_woken` has something to return."""
+        """Returns the time at which to call `take_woken` next; it may be early."""
 
     def has_tasks(self, partition: Partition) -> bool:
         """Whether the partition has due tasks. It may count tasks that were taken."""

@@ -131,7 +131,7 @@ class Balancer:
         return consumer
 
     def ended(self, consumer: Consumer, *, has_answered: bool, now_ns: int) -> None:
-        """Records the end of an attempt. `has_answered` is False if the consumer timed out or was not available."""
+        """Records the end of an attempt. `has_answered` is True if it succeeded or its handler raised an error."""
         self._held[consumer] -= 1
         if not has_answered:
             self._avoided_ns[consumer] = now_ns + STALLED_NS

@@ -118,7 +118,7 @@ class TaskPins:
         return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
 
     def _has_removals(self, state: EntryKey, mark: bytes) -> bool:
-        """Whether this node has the removals of all tasks whose pins were dropped before this mark was set."""
+        """Whether this node has caught up since it first saw `mark`, and so knows which unpinned tasks are done."""
         if mark == _NO_MARK:
             return True
         known, lease = self._of(state), self._kernel.lease

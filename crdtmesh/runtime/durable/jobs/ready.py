@@ -12,7 +12,7 @@ _Item: TypeAlias = tuple[int, int, int, str]
 
 
 class Lane(enum.Enum):
-    """Jobs that start under different conditions are queued separately, so that one group never blocks another."""
+    """A queue for jobs with the same start condition. Separate lanes prevent head-of-line blocking."""
 
     NORMAL = enum.auto()
     SUSPECT = enum.auto()

@@ -46,7 +46,8 @@ class MessageOrder:
         # events after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
-        # By replica id: when its first message arrived. A run is `_cleared` once its earlier runs' messages are here.
+        # When the first message of each publisher run (replica id) arrived. A run is `_cleared` once it has stopped
+        # waiting for the messages of its node's earlier runs: they have arrived, or `MISSING_NS_MAX` has passed.
         self._arrived_ns: dict[bytes, int] = {}
         self._cleared: set[bytes] = set()
         # The latest catch-up round, and the runs that had arrived when it began.
