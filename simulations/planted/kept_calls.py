@@ -175,11 +175,11 @@ def turns_leave_calls(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=21),
-    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=8),
+    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=15),
     Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=39),
     Planted(keep_calls_before_their_turn_counts, scenario="kept_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
     Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=3),
-    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=3),
+    Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=10),
 )
 """One for each of the rules that `tests/property/kept_call_model.py` has."""
