@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# `make constraints`: pins the newest versions that pyproject.toml allows. The argument is the oldest supported Python.
+# `make constraints`: pins the newest versions that pyproject.toml allows. Use the oldest supported Python, such as
+# Debian 12's 3.11.2, because some packages require a later patch release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
