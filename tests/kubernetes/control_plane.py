@@ -80,7 +80,9 @@ class ControlPlane:
                 assert all(process.poll() is None for process in self._processes), f"see the logs in {folder}"
                 await asyncio.sleep(0.5)
         common = (f"--kubeconfig={self._config}", "--leader-elect=false", "--secure-port=0")
-        self._run("kube-scheduler", *common)
+        # The scheduler can miss the binding of a claim that happens during a pod's first attempt. By default it would
+        # retry that pod only after five minutes.
+        self._run("kube-scheduler", *common, "--pod-max-in-unschedulable-pods-duration=2s")
         self._run(
             "kube-controller-manager",
             *common,
