@@ -43,7 +43,8 @@ def _candidates(version: str) -> Iterator[str]:
     if path := shutil.which(f"python{version}"):
         yield path
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
-    yield from map(str, sorted(pyenv.glob(f"versions/{version}.*/bin/python")))
+    if os.access(pyenv, os.X_OK):  # PYENV_ROOT may be inherited from another user
+        yield from map(str, sorted(pyenv.glob(f"versions/{version}.*/bin/python")))
 
 
 def build(python: str) -> None:
