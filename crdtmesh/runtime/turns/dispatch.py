@@ -86,7 +86,7 @@ class Turns:
         drained: draining activations that have no turn in flight any more. `Lifecycle` ends them.
         answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
         results: applies the results of hosts to the state.
-        overdue: deadlines for turns that nobody waits for. `Lifecycle` abandons a turn that is still running by then.
+        overdue: deadlines for turns without a caller. `Lifecycle` abandons a turn that is still running by then.
         own_work: the reads, updates and loads that the node performs itself.
     """
 
@@ -256,7 +256,7 @@ class Turns:
         return turn
 
     def watch(self, turn: Turn) -> None:
-        """Sets a deadline for a turn that nobody waits for. The turn is abandoned if it is still running then."""
+        """Sets a deadline for a turn without a caller. The turn is abandoned if it is still running then."""
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
