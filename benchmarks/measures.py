@@ -93,6 +93,7 @@ class Line:
         python: version of the interpreter.
         cores: processors of the machine.
         base_cpu_us: median of the base; see `Sample.cpu_us`. Likewise `subject_cpu_us`.
+        base_p50_ms: median latency of the base.
         unit: of the rates; None for bytes in a case that is named so, and for operations a second in others.
         compiled: whether the subject had compiled cores.
     """
@@ -112,6 +113,7 @@ class Line:
     cores: int = field(default_factory=lambda: os.cpu_count() or 1)
     base_cpu_us: float | None = None
     subject_cpu_us: float | None = None
+    base_p50_ms: float | None = None
     unit: str | None = None
     compiled: bool = field(default_factory=is_compiled)
 
@@ -164,6 +166,7 @@ def compare(
         subject_rate=median_of([sample.rate for sample in ours]),
         base_cpu_us=median_of([sample.cpu_us for sample in base[1]]),
         subject_cpu_us=median_of([sample.cpu_us for sample in ours]),
+        base_p50_ms=median_of([sample.p50_ms for sample in base[1]]),
         server_cpu=median_of([sample.server_cpu for sample in ours]),
         p50_ms=median_of([sample.p50_ms for sample in ours]),
         p99_ms=median_of([sample.p99_ms for sample in ours]),

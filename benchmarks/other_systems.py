@@ -47,7 +47,8 @@ SEEN: Final = 50
 OUTAGES: Final = 3
 
 _BEFORE_S: Final = 2.0
-_AWAY_S: Final = 20.0
+# A killed node stays away until every system has detected the failure, and until all clients are served again.
+_AWAY_S: Final = 10.0
 _AGREED_TIMEOUT_S: Final = 60.0
 _RETRY_S: Final = 0.01
 _SAME_READS: Final = 10
@@ -69,7 +70,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
             if (case := f"{name}_seen") in cases:
                 yield _compared(clusters, case, _times_seen(clusters, options))
             if (case := f"{name}_outage") in cases:
-                yield from _outages(clusters, case)
+                yield from _outages(clusters, case, min(OUTAGES, options.pairs))
     yield from queues.run(options)
 
 
@@ -215,14 +216,14 @@ class _Writer:
         return max(self.pause_s, time.perf_counter() - self._last_s)
 
 
-def _outages(clusters: dict[ModuleType, Cluster], case: str) -> Iterator[Line]:
+def _outages(clusters: dict[ModuleType, Cluster], case: str, count: int) -> Iterator[Line]:
     """The longest pauses, and a second line with the acknowledged increments that were lost in all outages together."""
     pauses: dict[str, list[Sample]] = {module.NAME: [] for module in clusters}
     lost = dict.fromkeys(pauses, 0)
-    for number in range(OUTAGES):
+    for number in range(count):
         for module, cluster in clusters.items():
             pause_ms, missing = run_loop(_outage(module, cluster))
-            progress(f"other_systems outage {number + 1}/{OUTAGES}: {module.NAME} {pause_ms:,.0f} ms, {missing} lost")
+            progress(f"other_systems outage {number + 1}/{count}: {module.NAME} {pause_ms:,.0f} ms, {missing} lost")
             pauses[module.NAME].append(Sample(rate=pause_ms))
             lost[module.NAME] += missing
     line = _compared(clusters, case, pauses)
@@ -248,6 +249,7 @@ async def _outage(module: ModuleType, cluster: Cluster) -> tuple[float, int]:
         number = await cluster.leader()
         kill(cluster.servers[number])
         await asyncio.sleep(_AWAY_S)
+        await _served_again(writers)
         pause_s = max([writer.stop_s() for writer in writers])
     for counters in clients:
         await counters.close()
@@ -257,6 +259,15 @@ async def _outage(module: ModuleType, cluster: Cluster) -> tuple[float, int]:
     progress(f"other_systems outage: {module.NAME} acknowledged {done}, has {after}, had {before}")
     lost = sum(max(0, start + count - end) for start, count, end in zip(before, done, after, strict=True))
     return 1e3 * pause_s, lost
+
+
+async def _served_again(writers: Sequence[_Writer]) -> None:
+    """Waits for another acknowledgement to each writer, so that a long pause is measured to its end."""
+    counts = [writer.done for writer in writers]
+    deadline_s = time.perf_counter() + _AGREED_TIMEOUT_S
+    for writer, count in zip(writers, counts, strict=True):
+        while writer.done == count and time.perf_counter() < deadline_s:  # noqa: ASYNC110
+            await asyncio.sleep(_RETRY_S)
 
 
 async def _agreed(module: ModuleType, cluster: Cluster, names: Sequence[str]) -> list[int]:
