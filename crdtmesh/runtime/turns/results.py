@@ -173,7 +173,10 @@ class Results:
         is_kept = activation.claim.is_agreed and self._kernel.keeps_work
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
-            self.refuse(activation, turn, ErrorCode.NO_HOST, f"actor {definition.address} {UPGRADE_NEEDED}")
+            # A peer would conclude from `no_host` that the handler has not run, and would send the call again.
+            is_routed = turn.caller is not None and turn.caller.peer is not None
+            code = ErrorCode.UNDONE if is_routed else ErrorCode.NO_HOST
+            self.refuse(activation, turn, code, f"actor {definition.address} {UPGRADE_NEEDED}")
             return False
         if activation.archive is not None:
             value_bytes = len(after.data) + lineage.events.size_bytes

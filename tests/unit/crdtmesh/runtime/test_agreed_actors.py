@@ -450,6 +450,18 @@ def test_activation_without_a_ballot_takes_one_where_a_voter_has_promised_one() 
     assert mesh.nodes["a"].history(TILL_KEY).stamps
 
 
+def test_routed_call_is_not_sent_again_after_its_result_was_refused_because_of_an_older_node() -> None:
+    mesh = Cluster(replace(DEFINITION, history_ms=1_000))
+    mesh.leave_to("a")
+    mesh.nodes["a"].runtime.keep_calls(are_kept=True, is_work_kept=False)
+    call = mesh.call("b")
+    answer(mesh.hosts["a"], "x")
+    for _ in range(4):
+        mesh.advance(250)
+    assert [] == mesh.hosts["a"].take()
+    assert (ErrorCode.UNDONE, Outcome.NOT_APPLIED) == mesh.nodes["b"].failure(call)[1:3]
+
+
 def test_single_node_stores_no_promises() -> None:
     node = Node()
     host = node.connect(DEFINITION)
