@@ -22,7 +22,9 @@ A confirmed value with the same ballot does not prove that a write is lost:
     The lineage of x lacks y, but B may still adopt y.
 
 The activation with the higher ballot may never write, which would leave the caller waiting until its deadline. So while
-no other activation has written, this node takes an even higher ballot and confirms its value under that.
+no other activation has written, this node takes an even higher ballot and confirms its value under that. It does the
+same if another activation has written and the value has not changed for a few seconds, because that activation may have
+been preempted too, or may have stopped before it relayed the turn's outbox calls.
 
 A read-only turn has no write that could be in doubt: a handler's call fails with `not_applied`, and a read by the node
 is retried. A single-entry update by the node is also retried if its write was lost, without the caller noticing.
@@ -49,6 +51,10 @@ _SECOND_NS: Final = 1_000_000_000
 # Interval between confirmation requests. A new value is checked as soon as it arrives, so this matters only if
 # responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
+
+# How long another activation's value may stay unchanged and leave a turn in doubt, before this node has it confirmed.
+# That can preempt a working activation, so the time is well above a ballot, a write and a relay.
+_STALLED_NS: Final = 3 * _SECOND_NS
 
 # How long after its deadline a turn with effects stays in doubt. If it is confirmed by then, its effects still run.
 _WORKFLOW_GRACE_NS: Final = 600 * _SECOND_NS
@@ -78,6 +84,8 @@ class InDoubtWrites:
         # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight.
         self._asked: dict[Hashable, tuple[EntryKey, Lineage]] = {}
         self._busy: set[EntryKey] = set()
+        # For each entry, the stamp of its value at the last tick, and since when it has had that value.
+        self._unchanged: dict[EntryKey, tuple[bytes, int]] = {}
         self._last = 0
         self._next_ns = 0
         self.again: list[Turn] = []
@@ -198,6 +206,7 @@ class InDoubtWrites:
     def tick(self, *, now_ns: int) -> None:
         """Repeats the confirmation requests, and drops turns that have neither a caller nor effects left to run."""
         self._next_ns = now_ns + _RETRY_NS
+        unchanged, self._unchanged = self._unchanged, {}
         for key, turns in list(self._turns.items()):
             waiting = []
             for turn in turns:
@@ -209,8 +218,13 @@ class InDoubtWrites:
             if waiting:
                 self._turns[key] = waiting
                 self._ask(key, now_ns)
-                last = waiting[-1].activation
-                if last is not None and is_newest(self._activations, last, self._lineage(key)):
+                last, lineage = waiting[-1].activation, self._lineage(key)
+                stamp, since_ns = unchanged.get(key, (lineage.stamp, now_ns))
+                if stamp != lineage.stamp:
+                    since_ns = now_ns
+                self._unchanged[key] = lineage.stamp, since_ns
+                is_own = last is not None and is_newest(self._activations, last, lineage)
+                if is_own or now_ns - since_ns >= _STALLED_NS:
                     self._kernel.pass_on(Need.CONFIRM, key, now_ns)
             else:
                 del self._turns[key]

@@ -233,4 +233,5 @@ class RegisterUpdates:
         if turn.has_written:
             self._replies.hold_seen(activation, turn, kind, payload, now_ns=now_ns)
             return
+        turn.carried = activation.inside  # the turn that requested these calls may have ended without relaying them
         self._replies.hold_read_only(activation, turn, kind, payload, now_ns=now_ns)

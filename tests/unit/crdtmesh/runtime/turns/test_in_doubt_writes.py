@@ -1,0 +1,49 @@
+"""In-doubt writes are resolved even if the actor gets no further call."""
+
+from dataclasses import replace
+
+from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks
+from tests.unit.crdtmesh.runtime.mesh import ECHO
+from tests.unit.crdtmesh.runtime.test_agreed_actors import DEFINITION, TILL_KEY, Cluster, answer
+
+
+def wait(mesh, seconds):
+    for _ in range(seconds * 4):
+        mesh.advance(250)
+
+
+def test_write_is_resolved_if_its_successor_was_preempted_by_a_ballot_that_never_writes():
+    mesh = Cluster()
+    mesh.add("a", "1")
+    mesh.cut("ab", "ac")
+    call = mesh.add("a", "x")
+    mesh.call("b")
+    mesh.call("c")  # takes the highest ballot, and its host never answers
+    answer(mesh.hosts["b"], "y")
+    mesh.join("ab", "ac")
+    del mesh.nodes["b"]  # b stops before it can confirm its own write
+    mesh.links -= {frozenset("ab"), frozenset("bc")}
+    assert "1y" == mesh.seen("a")
+    wait(mesh, 8)
+    assert Outcome.NOT_APPLIED == mesh.nodes["a"].failure(call).outcome
+
+
+def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
+    mesh = Cluster(replace(DEFINITION, deactivation_timeout_ms=1_000))
+    for node in mesh.nodes.values():
+        node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    writer = mesh.nodes["a"]
+    mesh.add("a", "1")
+    mesh.cut("ab", "ac")
+    call = mesh.call("a")
+    answer(mesh.hosts["a"], "x", TurnEffects((), OpaqueState("t", b"1x"), asks(writer, ECHO)))
+    mesh.call("b")  # takes a higher ballot, and its host never answers
+    wait(mesh, 3)
+    assert 0 == writer.runtime.active
+    mesh.join("ab", "ac")
+    wait(mesh, 8)
+    assert b"1x" == writer.reply(call).payload
+    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
