@@ -28,6 +28,7 @@ BENCHMARKS: Final = (
     "remote_call",
     "states",
     "kept_work",
+    "growth",
     "many_actors",
     "spawn_http",
     "node_cores",
@@ -90,6 +91,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             seconds=given.seconds,
             cases=frozenset(given.case),
             keys=given.keys,
+            jobs=given.jobs,
+            minutes=given.minutes,
             scratch_parent=given.scratch,
         )
     except ValueError as error:
@@ -132,6 +135,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--pairs", type=int, default=PAIRS_MIN, help="counted rounds after the warm-up (default: 5)")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one sample (default: 2)")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys of `scale` (default: 1,000,000)")
+    parser.add_argument("--jobs", type=int, default=100_000, help="waiting jobs of `growth` (default: 100,000)")
+    parser.add_argument("--minutes", type=float, default=5.0, help="length of the steady run of `growth` (default: 5)")
     parser.add_argument(
         "--scratch", type=Path, default=Path("/var/tmp"), help="where data directories are made (default: /var/tmp)"
     )

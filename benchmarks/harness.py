@@ -31,6 +31,8 @@ class Options:
         seconds: length of one sample, in seconds.
         cases: names of the cases to run; empty for all.
         keys: how many the benchmark `scale` has.
+        jobs: number of waiting jobs in the benchmark `growth`.
+        minutes: length of the steady run of `growth`.
         scratch_parent: where data directories are made; must be on the disk whose syncs are to be measured.
     """
 
@@ -38,6 +40,8 @@ class Options:
     seconds: float = 2.0
     cases: frozenset[str] = field(default_factory=frozenset)
     keys: int = 1_000_000
+    jobs: int = 100_000
+    minutes: float = 5.0
     scratch_parent: Path = Path("/var/tmp")
 
     def __post_init__(self) -> None:
@@ -46,6 +50,10 @@ class Options:
             raise ValueError(f"--pairs of at least 1 expected, got {self.pairs}")
         if not 1_000 <= self.keys <= 10_000_000:
             raise ValueError(f"--keys of 1,000 to 10,000,000 expected, got {self.keys}")
+        if not 100 <= self.jobs <= 100_000:
+            raise ValueError(f"--jobs of 100 to 100,000 expected, got {self.jobs}")
+        if not 0 < self.minutes <= 10_000:
+            raise ValueError(f"--minutes above 0 and up to 10,000 expected, got {self.minutes}")
         if not 0 < self.seconds <= 600:
             raise ValueError(f"--seconds above 0 and up to 600 expected, got {self.seconds}")
 
