@@ -11,13 +11,15 @@ from crdtmesh.replication.state.shard import Shard
 class CatchUpTargets:
     """One peer's response to a TELL: its applied sets, the INHERIT parts received, and its voter status."""
 
-    __slots__ = ("by_system", "is_complete", "parts", "status")
+    __slots__ = ("_missing", "by_system", "is_complete", "parts", "status")
 
     def __init__(self) -> None:
         self.by_system: dict[str, list[tuple[Shard, CausalContext]]] = {}
         self.parts: set[int] = set()
         self.is_complete = False
         self.status = VoterStatus.COUNTED
+        # The system and position of the target that the last check found unreached.
+        self._missing = ("", 0)
 
     def end(self, count: int) -> None:
         """Marks the response complete if all `count` MARK and INHERIT messages that the peer sent have arrived."""
@@ -25,6 +27,23 @@ class CatchUpTargets:
 
     @property
     def are_reached(self) -> bool:
-        """Whether the response is complete and this node has applied all events in it."""
-        targets = (mark for found in self.by_system.values() for mark in found)
-        return self.is_complete and all(applied.issubset(shard.applied) for shard, applied in targets)
+        """Whether the response is complete and this node has applied all events in it.
+
+        This is checked after every input during a catch-up, so the target that was unreached last time comes first.
+        """
+        if not self.is_complete:
+            return False
+        name, position = self._missing
+        if any(not _is_reached(target) for target in self.by_system.get(name, [])[position : position + 1]):
+            return False
+        for name, targets in self.by_system.items():
+            for position, target in enumerate(targets):
+                if not _is_reached(target):
+                    self._missing = name, position
+                    return False
+        return True
+
+
+def _is_reached(target: tuple[Shard, CausalContext]) -> bool:
+    shard, applied = target
+    return applied.issubset(shard.applied)
