@@ -193,6 +193,10 @@ class LinkManager:
         found = sorted(self._peers.items())
         return [each.link.session.status(name, each.address.start_id) for name, each in found if each.link is not None]
 
+    def is_linked(self, peer: str) -> bool:
+        """Whether the link to a peer is established."""
+        return peer in self._peers and self._peers[peer].link is not None
+
     def heard_ns(self, peer: str) -> int:
         """Returns when a peer's closed link last received data, or 0 if never. May be called from `on_down`."""
         return self._peers[peer].heard_ns if peer in self._peers else 0

@@ -13,6 +13,8 @@ STATE_CLIENTS_MAX: Final = 2
 # The part of the runs with exactly two voters, which fail over without a majority.
 TWO_NODES: Final = 0.15
 
+# Every node is a voter and has a host, so the cost grows with the cube of the size: 32 nodes take half an hour.
+NODES_MAX: Final = 12
 
 # Schedules go on for so long after the last fault.
 HEALED_NS: Final = 20 * SECOND_NS
@@ -37,14 +39,15 @@ def draw_actors(rng: random.Random) -> ActorPlan:
 
 
 def with_tasks(plan: RunPlan, rng: random.Random, *, may_shrink: bool) -> RunPlan:
-    """Returns the run with durable calls in it; if `may_shrink`, some of the runs get a mesh of two nodes."""
+    """Returns the run with durable calls in it; with `may_shrink`, its mesh may become smaller."""
     tasks = TaskPlan(
         think_ns_mean=rng.choice((200, 1_000)) * MILLISECOND_NS,
         delay_ms_max=rng.choice((2_000, 15_000)),
         work_ms_max=rng.choice((10, 500)),
     )
-    has_two = may_shrink and rng.random() < TWO_NODES
-    return replace(plan, tasks=tasks, nodes=2 if has_two else plan.nodes)
+    if not may_shrink:
+        return replace(plan, tasks=tasks)
+    return replace(plan, tasks=tasks, nodes=2 if rng.random() < TWO_NODES else min(plan.nodes, NODES_MAX))
 
 
 def with_actors(plan: RunPlan, actors: ActorPlan) -> RunPlan:

@@ -378,7 +378,7 @@ class SimulatedNode:
 
     def _take_late(self, peer: str, channel: Channel, payload: bytes) -> None:
         # If the link has closed meanwhile, the message is lost with it.
-        if any(link.peer == peer for link in self.links.links()):
+        if self.links.is_linked(peer):
             self._take(peer, channel, payload)
 
     def _take(self, peer: str, channel: Channel, payload: bytes) -> None:
