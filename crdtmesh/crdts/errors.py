@@ -1,4 +1,3 @@
-# The names say what is wrong, as the glossary has them; a suffix would only repeat the base class.
 """The errors of the data types. All are raised before any state is changed or any dot is allocated.
 
 CrdtError
@@ -26,42 +25,37 @@ class UnknownType(CrdtError):
 
 
 class InvalidOperation(CrdtError):
-    """The type has no such operation, or its arguments don't fit; no dot was taken."""
+    """The type has no such operation, or the arguments are invalid. No dot was allocated."""
 
 
 class InsufficientRights(InvalidOperation):
-    """The own rights in a bounded counter don't cover the amount; others can transfer some, or be reclaimed from."""
+    """This replica has too few rights in a bounded counter. It needs a transfer, or must reclaim stranded rights."""
 
 
 class InvalidValue(InvalidOperation):
-    """A value that has no canonical encoding here."""
+    """A value has no canonical encoding, so it cannot be stored."""
 
 
 class DataTypeMismatch(CrdtError):
-    """A state of another type, or no state at all, was to be joined."""
+    """A state was joined with a state of another type, or with an object that is not a state."""
 
 
 class CodecError(CrdtError):
-    """Bytes from outside that are not an encoding of what was expected; nothing was changed."""
+    """The bytes are not a valid encoding of the expected item. Nothing was changed."""
 
 
 class ReplicaTableFull(CrdtError):
-    """The replica table holds as many replica ids as it may; the new one was not added."""
+    """The replica table is at its capacity. The new replica id was not added."""
 
 
 class ReplicaTableMismatch(CrdtError):
-    """Dots of two replica tables were about to be compared; a packed dot means something in its own table only."""
+    """Dots from different replica tables were combined. A packed dot is meaningful only within its own table."""
 
 
 def shorten(value: object, limit: int = 64) -> str:
-    """A `repr` bounded for error messages.
-
-    Args:
-        value: anything.
-        limit: greatest length of the answer, in characters.
-    """
+    """Returns `repr(value)`, truncated to `limit` characters for use in an error message."""
     try:
         text = repr(value)
-    except (ValueError, RecursionError):  # an integer of thousands of digits, lists within lists
+    except (ValueError, RecursionError):  # an integer with thousands of digits, or deeply nested lists
         return f"<{type(value).__name__}>"
     return text if len(text) <= limit else text[: limit - 1] + "…"

@@ -14,15 +14,15 @@ from typing import TypeAlias, Union
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
 
-JsonValue: TypeAlias = Union[bool, int, float, str, list["JsonValue"], dict[str, "JsonValue"], None]  # noqa: UP007 - "|" takes no text
-"""What `json` writes by the letter."""
+JsonValue: TypeAlias = Union[bool, int, float, str, list["JsonValue"], dict[str, "JsonValue"], None]  # noqa: UP007 - quoted types
+"""A value that `json.dumps` writes as strict JSON."""
 
 
 def json_form(value: PlainValue) -> JsonValue:
     """Converts a plain value to a JSON-compatible value.
 
     Raises:
-        InvalidValue: it is NaN, or no plain value.
+        InvalidValue: the value is NaN, or is not a plain value.
     """
     if value is None or isinstance(value, str | int):
         return value

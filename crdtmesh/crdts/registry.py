@@ -12,7 +12,7 @@ from crdtmesh.crdts.core.operations import nearest
 from crdtmesh.crdts.errors import UnknownType
 
 AnyType = DataType[Any]
-"""A data type whose shape of store is its own business."""
+"""A data type with any store type."""
 
 _BUILT_IN: Final[dict[str, tuple[str, str]]] = {
     "BoundedCounter": ("counters.counter_bounded", "BOUNDED_COUNTER"),
@@ -40,15 +40,19 @@ _BUILT_IN: Final[dict[str, tuple[str, str]]] = {
     "UWMap": ("maps.map_uw", "UW_MAP"),
     "Vote": ("flags.vote", "VOTE"),
 }
-"""Name to the module in this package that has the type, and the type's only instance there.
+"""Maps a type name to its module in this package and the name of its instance there.
 
-These are the types of the codec's format, which all that read it know."""
+These types are part of the codec's format, so every node that reads the format knows them.
+"""
 
 _ADDED: Final[dict[str, tuple[str, str]]] = {
     "YDocument": ("yjs.y_document", "Y_DOCUMENT"),
 }
-"""Types that were added after a release: written sealed (`sealed`), as those are that packages register, until the
-format changes. So a node that does not know them keeps them and passes them on."""
+"""Types that were added after the format was released.
+
+Until the format changes they are written sealed (see `sealed`), like the types that other packages register. An older
+node can therefore store and replicate them.
+"""
 
 _MODULES: Final = {**_BUILT_IN, **_ADDED}
 
@@ -67,10 +71,10 @@ def register(data_type: AnyType) -> None:
 
 
 def get(name: str) -> AnyType:
-    """The data type of a name.
+    """Returns the data type with this name.
 
     Raises:
-        UnknownType: with the nearest known name.
+        UnknownType: there is no such type. The message suggests the closest name.
     """
     data_type = _LOADED.get(name)
     if data_type is None:
@@ -88,10 +92,10 @@ def is_built_in(name: str) -> bool:
 
 
 def built_in(name: str) -> str:
-    """The name, if it is that of a data type.
+    """Returns `name` after checking that it is the name of a registered data type.
 
     Raises:
-        ValueError: it is none.
+        ValueError: no data type has this name.
     """
     if name not in names():
         raise ValueError(f"expected one of {', '.join(names())}, got {name!r:.64}")

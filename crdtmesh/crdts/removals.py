@@ -8,14 +8,14 @@ from crdtmesh.crdts.core.operations import Operation
 # The operation that empties an entry is the first of these that its data type has.
 _REMOVALS: Final = ("clear", "reset", "disable")
 
-# After these an entry holds what they bring, and nothing that they have seen.
+# Operations that replace the whole observed content of an entry with their own value.
 _REPLACING: Final = frozenset(
     {("LWWRegister", "set"), ("MVRegister", "set"), ("MVRegister", "resolve"), ("Text", "set")}
 )
 
 _SHRINKING: Final = frozenset({*_REMOVALS, "remove", "remove_binding", "delete", "withdraw", "rewrite"})
 
-# These leave a mark under the name of each removed element.
+# Types that keep a tombstone for each removed element, so that a removal can enlarge the entry.
 _MARKING: Final = frozenset({"RWSet", "RWMap", "TwoPhaseSet"})
 
 
@@ -26,17 +26,17 @@ def shrinks(type_name: str, operation: Operation) -> bool:
 
 
 def empties(operation: Operation) -> bool:
-    """Whether an operation leaves nothing of an entry that it has seen."""
+    """Returns whether an operation removes all observed content of an entry."""
     return operation.name in _REMOVALS
 
 
 def replaces(type_name: str, operation: Operation) -> bool:
-    """Whether an operation of a type leaves nothing in an entry but what it brings itself."""
+    """Returns whether an operation replaces all observed content of an entry with its own value."""
     return (type_name, operation.name) in _REPLACING
 
 
 def removal_of(type_name: str) -> Operation | None:
-    """The operation that leaves nothing of an entry of this type that it has seen; None if there is none.
+    """Returns the operation that empties an entry of this type, or None if the type has none.
 
     Raises:
         UnknownType: there is no such type.

@@ -26,15 +26,15 @@ from crdtmesh.crdts.core.stores import dot_set, dots_of
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, UnknownType
 
 PART_BYTES_MAX: Final = 1024 * 1024
-"""A larger store is sealed in several parts: earlier versions open none above 4 MiB."""
+"""A larger store is sealed in several parts, because earlier versions cannot decode a part above 4 MiB."""
 
 
 class Part(NamedTuple):
-    """A sealed store, or what is still live of it.
+    """One sealed encoding of a store, with the dots in it that are still live.
 
     Attributes:
-        sealed: the bytes as they came.
-        live: those dots of it that nothing has removed.
+        sealed: the bytes as they were received.
+        live: the dots in `sealed` that have not been removed.
     """
 
     sealed: bytes
@@ -45,12 +45,12 @@ class OpaqueStore:
     """The live dots and sealed bytes of an entry whose type is not known here.
 
     Attributes:
-        parts: in the order of their bytes; none without a live dot.
-        live: all dots.
+        parts: sorted by their bytes. Each part has at least one live dot.
+        live: the live dots of all parts.
     """
 
     __slots__ = ("live", "parts")
-    __hash__ = None  # type: ignore[assignment]  # its parts may differ where it is equal
+    __hash__ = None  # type: ignore[assignment]  # equal stores may have different parts
 
     def __init__(self, parts: Mapping[bytes, frozenset[Dot]] | None = None) -> None:
         given = {} if parts is None else parts
@@ -68,7 +68,7 @@ class OpaqueStore:
 
 
 class Opaque:
-    """A data type of which only the name is known here. It has no operations, and reads as nothing."""
+    """Stands in for a data type that this node does not know. It has no operations, and its value is None."""
 
     operations: ClassVar[Mapping[str, tuple[str, ...]]] = {}
 
@@ -92,7 +92,7 @@ class Opaque:
         return store
 
     def restrict(self, store: OpaqueStore, keep: Callable[[Dot], bool]) -> OpaqueStore:
-        """The parts with a dot to be kept; of each, only those dots are live."""
+        """Returns a store in which only the dots for which `keep` returns True are live."""
         return OpaqueStore({sealed: frozenset(filter(keep, live)) for sealed, live in store.parts})
 
     def join(self, a: OpaqueStore, a_context: CausalContext, b: OpaqueStore, b_context: CausalContext) -> OpaqueStore:
@@ -113,7 +113,7 @@ class Opaque:
         return joined, () if joined == store else WHOLE
 
     def mutate(self, store: OpaqueStore, operation: Operation, mutation: Mutation) -> None:
-        """Nothing can be done with it here.
+        """Rejects every operation, because this node does not know the type.
 
         Raises:
             InvalidOperation: always.
@@ -121,17 +121,17 @@ class Opaque:
         raise InvalidOperation(f"this node does not know the type {self.name!r:.64}; ask one that does")
 
     def stamp(self, store: OpaqueStore) -> None:
-        """None: whether there is a stamp in it is not known."""
+        """Returns None, because the sealed bytes cannot be searched for stamps."""
 
     def value(self, store: OpaqueStore) -> None:
-        """None: its value is not known."""
+        """Returns None, because the sealed bytes cannot be decoded."""
 
     def encode(self, store: OpaqueStore, writer: Writer) -> None:
-        """Write the parts as they came."""
+        """Writes the parts unchanged."""
         _write(writer, store.live, [part.sealed for part in store.parts])
 
     def decode(self, reader: Reader) -> OpaqueStore:
-        """Read parts without opening them."""
+        """Reads the parts without decoding their stores."""
         live, parts = _read(reader)
         store = OpaqueStore({sealed: _dots_within(sealed, live, reader.table) for sealed in parts})
         if store.live != live:
@@ -140,7 +140,7 @@ class Opaque:
 
 
 class Sealed:
-    """A known type whose stores are written sealed; in all else it is that type."""
+    """Wraps a known type so that its stores are encoded sealed. All other methods are delegated to that type."""
 
     def __init__(self, inner: DataType[Any]) -> None:
         self._inner: Final = inner
@@ -154,7 +154,7 @@ class Sealed:
         _write(writer, frozenset(live), sorted(self._parts(store, live, writer.table)))
 
     def _parts(self, store: Any, live: list[Dot], table: ReplicaTable) -> list[bytes]:
-        """The store of some dots, in as many parts as make each small enough, or one for each dot."""
+        """Encodes a store with the dots `live`, splitting it until each part is small enough or has a single dot."""
         part = deltas.encode_store(self._inner, store, table)
         if len(part) <= PART_BYTES_MAX or len(live) < 2:
             return [part]
@@ -167,7 +167,7 @@ class Sealed:
         ]
 
     def decode(self, reader: Reader) -> Any:
-        """Open all parts and join them: none has removed anything of another."""
+        """Decodes all parts and returns their union."""
         live, parts = _read(reader)
         store, nothing = self._inner.bottom(), CausalContext(reader.table)
         for sealed in parts:
@@ -206,7 +206,7 @@ def _read(reader: Reader) -> tuple[frozenset[Dot], list[bytes]]:
 
 
 def _dots_within(sealed: bytes, live: frozenset[Dot], table: ReplicaTable) -> frozenset[Dot]:
-    """Those live dots that a part holds.
+    """Returns the dots of `live` that a part contains.
 
     Raises:
         CodecError: there are none, the part is malformed, or it names replica ids without a live dot.

@@ -31,8 +31,8 @@ class State(Generic[S]):
         data_type: the type, such as `registry.get("ORSet")`.
         table: the table that packs the dots; states that are joined share one.
         replica_id: 16 bytes that no other state, and no earlier run of this one, has used. Two states under one
-            replica id lose each other's updates without a word.
-        clock: for types with stamps; a new one of this replica id by default.
+            replica id silently lose each other's updates.
+        clock: for types with stamps; defaults to a new clock with this replica id.
     """
 
     __slots__ = ("_clock", "_context", "_has_joined", "_mutation", "_store", "data_type", "table")
@@ -47,11 +47,12 @@ class State(Generic[S]):
         self._store = data_type.bottom()
         self._context = CausalContext(table)
         self._mutation = LocalMutation(table, table.intern(replica_id), last_n=0, clock=self._clock, now_ms=0)
-        # Whether a joined delta may hold dots of this replica id, as a state does that it saved itself.
+        # Set after a join. The joined delta may contain dots of this replica id, for example if it is a saved copy of
+        # this state, so the next operation must continue after them.
         self._has_joined = False
 
     def __eq__(self, other: object) -> bool:
-        """Whether both hold the same store and know the same dots; who holds them does not matter."""
+        """Whether both have the same type, store and context. Their replica ids are ignored."""
         if not isinstance(other, State):
             return NotImplemented
         return self.data_type is other.data_type and self._store == other._store and self._context == other._context
@@ -61,7 +62,7 @@ class State(Generic[S]):
 
     @property
     def value(self) -> PlainValue:
-        """The value of the state, as fresh plain data."""
+        """The value of the state as newly created plain data."""
         return self.data_type.value(self._store)
 
     @property
@@ -70,10 +71,10 @@ class State(Generic[S]):
         return self._context.copy()
 
     def apply(self, operation: Operation, *, now_ms: int = 0) -> Delta[S] | None:
-        """Carry out an operation here.
+        """Applies an operation to this replica.
 
         Args:
-            operation: what to do.
+            operation: the operation to apply.
             now_ms: wall clock, in milliseconds since 1970, for types with stamps. Left at 0, their writes are ordered
                 by the logical part of the clock alone.
 
@@ -81,7 +82,7 @@ class State(Generic[S]):
             The delta to send to the other replicas; None if the operation had no effect.
 
         Raises:
-            InvalidOperation: the type has no such operation, or its arguments don't fit; nothing was changed.
+            InvalidOperation: the type has no such operation, or its arguments are invalid; nothing was changed.
         """
         _require_whole(now_ms)
         if not isinstance(operation, Operation):
@@ -95,7 +96,7 @@ class State(Generic[S]):
         try:
             delta = self.data_type.mutate(self._store, operation, mutation)
         except BaseException:
-            mutation.last_n = before  # nobody has seen these dots
+            mutation.last_n = before  # no other replica has seen these dots, so they can be reused
             raise
         if delta is not None:
             self._absorb(delta, now_ms)
@@ -105,29 +106,31 @@ class State(Generic[S]):
         """Resolve a conflict in a register that keeps concurrent values, such as `register.resolve(max)`.
 
         Args:
-            choose: what is to hold, of the values; asked only where there are several, in the order of their bytes.
+            choose: receives the conflicting values in the order of their canonical bytes, and returns the new value. It
+                is called only if there are several values.
             now_ms: as in `apply`.
 
         Returns:
             The delta to send to the other replicas; None where there is no conflict.
 
         Raises:
-            InvalidOperation: the type has no `resolve`, or can't hold what was chosen; nothing was changed.
+            InvalidOperation: the type has no `resolve`, or cannot store the chosen value; nothing was changed.
         """
         require_operation(self.data_type.name, Operation("resolve", (None,)), self.data_type.operations)
         found = cast("Sequence[PlainValue]", self.value)
         return self.apply(Operation("resolve", (choose(found),)), now_ms=now_ms) if len(found) > 1 else None
 
     def join(self, other: "Delta[S] | State[S]", *, now_ms: int = 0) -> Touched:
-        """Take in a delta, or all that another state holds, in any order and any number of times.
+        """Joins a delta or another state into this state. Order and repetition do not affect the result.
 
         Args:
-            other: what to take in; it stays as it is. A delta does not name its type: see that it is of this one.
+            other: the delta or state, which is not modified. A delta does not record its type, so the caller must
+                ensure that the types match.
             now_ms: wall clock, in milliseconds since 1970. Stamps no further ahead of it than the clock's drift guard
                 advance the clock, so that later writes here are ordered after them on other keys too.
 
         Returns:
-            What became different.
+            The elements or keys that changed, or `WHOLE`.
 
         Raises:
             ReplicaTableMismatch: it belongs to another table; nothing was changed.
@@ -152,11 +155,11 @@ class State(Generic[S]):
         return touched
 
     def delta(self) -> Delta[S]:
-        """The whole state as a delta, independent of what happens here later."""
+        """Returns a snapshot of the whole state as a delta."""
         return Delta(self.data_type.copy(self._store), self._context.copy())
 
     def delta_since(self, other: "Delta[S] | State[S]") -> Delta[S]:
-        """The least delta that brings another state up to this one joined with it."""
+        """Returns the smallest delta that has the same effect on `other` as joining this whole state."""
         return deltas.difference(
             self.data_type, self._as_delta(), other._as_delta() if isinstance(other, State) else other
         )
@@ -170,7 +173,7 @@ class State(Generic[S]):
         return deltas.encode_delta(self.data_type, self._as_delta())
 
     def join_encoded(self, data: bytes | bytearray | memoryview, *, now_ms: int = 0) -> Touched:
-        """Take in a delta or state as another process encoded it.
+        """Decodes a delta or state, such as the result of `encode` in another process, and joins it.
 
         Raises:
             CodecError: the bytes are not a delta of this type; nothing was changed.

@@ -31,21 +31,23 @@ class Whole(enum.Enum):
 
 
 WHOLE: Final[Literal[Whole.WHOLE]] = Whole.WHOLE
-"""In place of elements: the store became different as a whole."""
+"""Reported instead of a list of elements when the store changed as a whole."""
 
 Touched: TypeAlias = Sequence[bytes] | Literal[Whole.WHOLE]
-"""The changes that a join made: canonical bytes of elements or keys, in no particular order, or `WHOLE`; empty for
-nothing."""
+"""What a join changed: the canonical bytes of the affected elements or keys in no particular order, or `WHOLE`.
+
+An empty sequence means that nothing changed.
+"""
 
 
 class Delta(NamedTuple, Generic[S]):
-    """A small state: what one or several mutations add to a store, and the dots they speak for.
+    """The effect of one or more mutations: a small store with its causal context.
 
-    A delta is shared between the state, the log and the queues to peers: nobody changes it after it was made.
+    A delta must not be modified after it is created, because the state, the log and the queues to peers share it.
 
     Attributes:
-        store: of the type's shape; its dots are in the context.
-        context: the dots of the mutations and those they supersede.
+        store: the data that the mutations add. All of its dots are in `context`.
+        context: the dots of the mutations, and the dots that they supersede.
     """
 
     store: S
@@ -53,11 +55,11 @@ class Delta(NamedTuple, Generic[S]):
 
 
 class Mutation(Protocol):
-    """Services that the holder of a state gives to a mutator.
+    """Supplies dots and timestamps to `DataType.mutate`. It is provided by the holder of the state, such as a shard.
 
     Attributes:
-        table: the table of the holder's dots.
-        replica: the holder's own replica, as interned there.
+        table: the replica table that the holder's dots refer to.
+        replica: the holder's own replica, as interned in `table`.
         keeps_deleted: whether a Yjs document keeps its deleted content when its updates are rewritten.
     """
 
@@ -71,11 +73,11 @@ class Mutation(Protocol):
     def keeps_deleted(self) -> bool: ...  # noqa: D102 - see the class
 
     def next_dot(self) -> Dot:
-        """The next dot of the holder's replica. Successive calls give successive dots: the run of one event."""
+        """Allocates the local replica's next dot. Successive calls return consecutive dots."""
         ...
 
     def stamp(self, after: Stamp | None) -> Stamp:
-        """A stamp of the hybrid clock, greater than all stamps seen so far and than `after`."""
+        """Returns a hybrid clock stamp that is greater than `after` and than all stamps seen so far."""
         ...
 
 
@@ -91,7 +93,7 @@ class DataType(Protocol[S]):
     def operations(self) -> Mapping[str, tuple[str, ...]]:
         """The operations of the type, each with the names of its arguments.
 
-        `amount=1` may be left out; `*arguments`, as the last one, stands for several.
+        An argument with a default, such as `amount=1`, is optional. A final `*arguments` accepts several values.
         """
         ...
 
@@ -112,55 +114,61 @@ class DataType(Protocol[S]):
         ...
 
     def restrict(self, store: S, keep: Callable[[Dot], bool]) -> S:
-        """A new store with those live dots for which `keep` holds."""
+        """Returns a new store with only the live dots for which `keep` returns True."""
         ...
 
     def join(self, a: S, a_context: CausalContext, b: S, b_context: CausalContext) -> S:
-        """The least store above both, as a new one; the arguments stay as they are.
+        """Returns the join (least upper bound) of two stores as a new store. The arguments are not modified.
 
         Raises:
-            ReplicaTableMismatch: the contexts belong to two tables.
+            ReplicaTableMismatch: the contexts belong to different replica tables.
         """
         ...
 
     def absorb(self, store: S, context: CausalContext, delta: Delta[S]) -> tuple[S, Touched]:
-        """Join for the holder of a state, in time of the delta's size.
+        """Joins a delta into a store in place, in time proportional to the size of the delta.
 
         Args:
-            store: may be changed in place; the answer replaces it.
-            context: the holder's, as it was before this delta. It is not changed: add the delta's context afterwards.
-            delta: what to join; it stays as it is, and nothing of the answer aliases it.
+            store: may be modified. The caller must use the returned store from then on.
+            context: the store's context before this delta. It is not modified, so the caller must add the delta's
+                context to it afterwards.
+            delta: is not modified, and shares no mutable data with the returned store.
+
+        Returns:
+            The joined store, and the elements or keys that changed.
 
         Raises:
-            ReplicaTableMismatch: the delta belongs to another table; nothing was changed.
+            ReplicaTableMismatch: the delta belongs to another replica table. Nothing was changed.
         """
         ...
 
     def mutate(self, store: S, operation: Operation, mutation: Mutation) -> Delta[S] | None:
-        """The least delta of an operation; the store stays as it is. Removals take a dot too, into the context only.
+        """Returns the minimal delta of an operation, without modifying the store.
+
+        A removal also allocates a dot, which appears only in the delta's context.
 
         Returns:
-            None for an operation without effect; then no dot was taken.
+            None if the operation has no effect. In that case no dot is allocated.
 
         Raises:
-            InvalidOperation: the type has no such operation, or its arguments don't fit; no dot was taken.
+            InvalidOperation: the type has no such operation, or the arguments are invalid. No dot was allocated.
         """
         ...
 
     def stamp(self, store: S) -> Stamp | None:
-        """The greatest stamp in a store, for the holder's clock to observe; None where there is none."""
+        """Returns the greatest stamp in a store, or None if it has none. The local clock advances to this stamp."""
         ...
 
     def value(self, store: S) -> PlainValue:
-        """The value of the store, as fresh plain data."""
+        """Returns the value of the store as newly created plain data."""
         ...
 
     def encode(self, store: S, writer: Writer) -> None:
-        """Write a store canonically, after its context was written."""
+        """Writes a store in canonical form. Its context must have been written first."""
         ...
 
     def decode(self, reader: Reader) -> S:
-        """Read a store, after its context was read.
+        """Reads a store. Its context must have been read first.
 
         Raises:
             CodecError: the items are not a canonical store of this type.

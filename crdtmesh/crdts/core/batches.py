@@ -16,10 +16,11 @@ S = TypeVar("S")
 
 
 class Changes(Generic[S]):
-    """A store while operations change it, and their joined delta.
+    """Accumulates the deltas of successive operations on a store.
 
     Attributes:
-        store: what the operations so far have left; a copy, so that a refusal half way leaves nothing.
+        store: the result of the operations so far. It is a copy, so the original is unchanged if a later operation is
+            rejected.
     """
 
     __slots__ = ("_context", "_data_type", "_joined", "_nothing", "store")
@@ -29,11 +30,12 @@ class Changes(Generic[S]):
         self._data_type = data_type
         self._joined = data_type.bottom()
         self._context = CausalContext(mutation.table)
-        # A mutation adds fresh dots only, so nothing that it brings was ever removed.
+        # An empty context is enough for joining into `store`, because a mutation adds only fresh dots, which cannot
+        # have been removed before.
         self._nothing = CausalContext(mutation.table)
 
     def add(self, delta: Delta[S] | None) -> None:
-        """Joins what an operation on `store` added; None where it had no effect."""
+        """Applies the delta of an operation on `store`. `delta` is None if the operation had no effect."""
         pause()
         if delta is not None:
             self.store, _ = self._data_type.absorb(self.store, self._nothing, delta)
@@ -41,20 +43,20 @@ class Changes(Generic[S]):
             self._context.update(delta.context)
 
     def delta(self) -> Delta[S] | None:
-        """All of them; None if none had an effect."""
+        """Returns the join of all added deltas, or None if no operation had an effect."""
         return Delta(self._joined, self._context) if self._context else None
 
 
 def mutate_all(
     data_type: DataType[S], store: S, operations: Sequence[Operation], mutation: Mutation
 ) -> Delta[S] | None:
-    """The joined delta of several operations; the store stays as it is.
+    """Returns the joined delta of several operations, without modifying the store.
 
     Returns:
-        None if none of them has an effect.
+        None if no operation has an effect.
 
     Raises:
-        InvalidOperation: one of them does not fit. Dots may have been taken, which the holder takes back.
+        InvalidOperation: an operation is invalid. Dots may already have been allocated; the caller must release them.
     """
     if len(operations) == 1:
         return data_type.mutate(store, operations[0], mutation)

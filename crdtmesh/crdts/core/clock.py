@@ -11,18 +11,25 @@ from typing import Final, NamedTuple
 
 LOGICAL_BITS: Final = 16
 TIME_MAX: Final = (1 << 63) - 1
-"""Greatest packed time: 47 bits of milliseconds reach the year 6429. A time at the top stays there instead of
-overflowing; a later write still replaces what it observed, since its context supersedes the old dot whatever the
-stamps say."""
+"""Greatest packed time: 47 bits of milliseconds reach the year 6429.
+
+The time saturates at this value instead of overflowing. A later write still replaces the values that it observed,
+because its context supersedes their dots regardless of the stamps.
+"""
 
 DRIFT_MS_MAX: Final = 60_000
-"""Default for how far a remote stamp may be ahead of the wall clock and still advance this clock. Too small: skewed but
-honest nodes make everyone's counter run. Too large: one wrong clock drags all stamps into the future."""
+"""Default drift guard: how far a remote stamp may be ahead of the wall clock and still advance this clock.
+
+If it is too small, the stamps of nodes with ordinary clock skew are reported as drift. If it is too large, one wrong
+clock moves the stamps of all nodes into the future.
+"""
 
 BOUND_AHEAD_MS: Final = 2_000
 BOUND_RENEWAL_MS: Final = 1_000
-"""A persisted bound promises 2 s; it is renewed when less than 1 s of it is left, so about one write a second at
-most."""
+"""The persisted upper bound on stamps is set 2 s ahead and renewed when less than 1 s remains.
+
+This limits renewals to about one write a second.
+"""
 
 
 class Stamp(NamedTuple):
@@ -51,13 +58,13 @@ class Stamp(NamedTuple):
 
 
 class HybridClock:
-    """The clock of one replica id. Every stamp is greater than all stamps it issued or observed before.
+    """The hybrid logical clock of one replica. Each new stamp is greater than all that it issued or observed before.
 
     Args:
         replica_id: 16 bytes, the last component of each stamp.
         drift_ms_max: see `DRIFT_MS_MAX`.
-        bound_ms: the last bound that an earlier run of this node persisted; stamps continue above it, even if the
-            wall clock was set back meanwhile. 0 for a new node.
+        bound_ms: the last upper bound on stamps that an earlier run of this node persisted, or 0 for a new node. Stamps
+            continue above it, even if the wall clock was set back in the meantime.
     """
 
     __slots__ = ("_bound_ms", "_drift_ms_max", "_time", "replica_id")
@@ -77,7 +84,7 @@ class HybridClock:
 
     @property
     def bound_ms(self) -> int:
-        """The last bound that was to be persisted: the next run begins there."""
+        """The last bound that `renew_bound` returned, or the initial bound. The next run's clock starts from it."""
         return self._bound_ms
 
     def copy(self) -> "HybridClock":
@@ -110,9 +117,8 @@ class HybridClock:
             now_ms: wall clock, in milliseconds since 1970.
 
         Returns:
-            False if the stamp is ahead of the wall clock by more than the drift guard: then the clock did not
-            advance, and the caller should count it. The write itself must be joined all the same, or replicas would
-            diverge.
+            False if the stamp is ahead of the wall clock by more than the drift guard. The clock then does not advance,
+            and the caller should record the drift. The write must still be joined, or replicas would diverge.
         """
         if self._is_ahead(time, now_ms):
             return False
@@ -120,15 +126,15 @@ class HybridClock:
         return True
 
     def latest_ms(self, now_ms: int) -> int:
-        """The wall clock, or the time of the last stamp where that is later: the wall clock was set back since."""
+        """Returns the later of the wall clock and the last stamp's time, in milliseconds."""
         return max(now_ms, self._time >> LOGICAL_BITS)
 
     def renew_bound(self, *, now_ms: int) -> int | None:
         """Returns the bound to persist no later than the next write, or None if the stored bound suffices.
 
         Returns:
-            Milliseconds since 1970: no stamp of this run has l above it, once it is on disk with the write. Hand it
-            to the next run as `bound_ms`.
+            An upper bound on the physical time of this run's stamps, in milliseconds since 1970. It must reach the disk
+            with the write. Pass it to the next run as `bound_ms`.
         """
         physical_ms = self.latest_ms(now_ms)
         if physical_ms + BOUND_RENEWAL_MS < self._bound_ms:

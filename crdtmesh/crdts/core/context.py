@@ -22,11 +22,12 @@ _INSERTED_ONE_BY_ONE: Final = 8
 
 
 class CausalContext:
-    """A set of dots of one replica table, as closed intervals per replica.
+    """A set of dots, stored as intervals.
 
     Attributes:
-        table: the table that gives the dots their meaning.
-        bounds: the intervals, half open, flat and sorted. For the hot paths of this package, which only read it.
+        table: the replica table that the dots refer to.
+        bounds: the half-open intervals as one flat, sorted list. It is exposed for the hot paths of this package, which
+            must not modify it.
     """
 
     __slots__ = ("bounds", "table")
@@ -38,14 +39,14 @@ class CausalContext:
 
     @classmethod
     def of_one(cls, table: ReplicaTable, dot: Dot) -> "CausalContext":
-        """The context of a single dot, which most deltas have."""
+        """Returns a context with a single dot. Most deltas have such a context."""
         context = cls(table)
         context.bounds = [dot, dot + 1]
         return context
 
     @classmethod
     def of_write(cls, table: ReplicaTable, dot: Dot, superseded: Collection[Dot]) -> "CausalContext":
-        """The context of one mutation and the dots that it supersedes, of which there is mostly one or none."""
+        """Returns a context with a mutation's dot and the dots that it supersedes (usually at most one)."""
         if len(superseded) > 1:
             return cls(table, (dot, *superseded))
         context = cls(table)
@@ -58,7 +59,7 @@ class CausalContext:
 
     @classmethod
     def of_bounds(cls, table: ReplicaTable, bounds: list[int]) -> "CausalContext":
-        """A context that takes over a flat list of half-open intervals; the caller answers for its order."""
+        """Wraps a flat list of half-open intervals without copying it. The caller must ensure that it is sorted."""
         context = cls(table)
         context.bounds = bounds
         return context
@@ -80,7 +81,7 @@ class CausalContext:
         return count
 
     def __iter__(self) -> Iterator[Dot]:
-        """All dots. An interval may hold 2**44 of them: check `len` first when a peer sent it."""
+        """Iterates over all dots. Check `len` first if a peer sent the context: an interval may hold 2**44 dots."""
         bounds = self.bounds
         return chain.from_iterable(map(range, bounds[::2], bounds[1::2]))
 
@@ -94,7 +95,7 @@ class CausalContext:
         return f"CausalContext({runs})"
 
     def intervals(self) -> Iterator[tuple[Dot, Dot]]:
-        """Closed intervals (first, last), sorted; each lies within one replica."""
+        """Yields the closed intervals (first, last) in ascending order. No interval spans two replicas."""
         bounds = self.bounds
         for i in range(0, len(bounds), 2):
             yield bounds[i], bounds[i + 1] - 1
@@ -117,7 +118,7 @@ class CausalContext:
         return list(dict.fromkeys(first >> DOT_BITS for first in self.bounds[::2]))
 
     def contiguous(self, replica: int) -> int:
-        """The greatest n such that this context holds 1 .. n of a replica; 0 if it lacks the first."""
+        """Returns the greatest n such that the replica's dots 1 .. n are all present, or 0 if dot 1 is missing."""
         bounds = self.bounds
         first = (replica << DOT_BITS) + 1
         i = bisect_left(bounds, first)
@@ -133,7 +134,7 @@ class CausalContext:
         return bounds[i - 1] - 1 - base if i and bounds[i - 2] > base else 0
 
     def add(self, dot: Dot) -> None:
-        """Add one dot. Constant time when it follows the greatest of its replica, up to the bisection."""
+        """Adds one dot. If it directly follows its replica's greatest dot, this costs only one bisection."""
         bounds = self.bounds
         i = bisect_left(bounds, dot)
         if i & 1 and bounds[i] == dot and (i + 1 == len(bounds) or bounds[i + 1] > dot + 1):
@@ -145,39 +146,40 @@ class CausalContext:
         """Add the dots first .. last of one replica.
 
         Raises:
-            ValueError: the run is empty, or of two replicas.
+            ValueError: the range is empty or spans two replicas.
         """
         if first > last or first >> DOT_BITS != last >> DOT_BITS or not first & N_MAX:
             raise ValueError(f"not a run of dots of one replica: {first} .. {last}")
         _insert(self.bounds, first, last + 1)
 
     def update(self, other: "CausalContext") -> None:
-        """Add all dots of another context.
+        """Adds all dots of another context.
 
-        Complexity: O(log n) for the dot that follows the greatest of its replica; O(k log n) and the shifting of a
-            flat list for k <= 8 intervals; O(n + k) beyond.
+        Complexity, for n intervals here and k in `other`: O(log n) for a dot that directly follows its replica's
+        greatest dot, O(k log n) plus list insertions for k <= 8, and O(n + k) otherwise.
 
         Raises:
-            ReplicaTableMismatch: the other context belongs to another table; nothing was added.
+            ReplicaTableMismatch: the other context belongs to another replica table. Nothing was added.
         """
         if self.table is not other.table:
             raise _mismatch()
         bounds, theirs = self.bounds, other.bounds
         count = len(theirs)
-        if count == 2 or count == 4:  # noqa: PLR1714 - the loop below, unrolled for what nearly every delta brings
+        if count == 2 or count == 4:  # noqa: PLR1714 - the loop below, unrolled for the most common deltas
             start, stop = theirs[-2], theirs[-1]
             at = bisect_left(bounds, start)
             if at & 1 and bounds[at] == start and (at + 1 == len(bounds) or bounds[at + 1] > stop):
-                bounds[at] = stop  # a fresh dot
+                bounds[at] = stop  # the fresh dots extend an existing interval
                 if count == 2:
                     return
                 at = bisect_right(bounds, theirs[0])
                 if at & 1 and bounds[at] >= theirs[1]:
-                    return  # and what it supersedes
+                    return  # the superseded dots are already known
         if count > 2 * _INSERTED_ONE_BY_ONE:
             theirs = _without(theirs, bounds)
             if len(theirs) > 2 * _INSERTED_ONE_BY_ONE:
-                # Nothing is in both by now, and where one ends as the other begins, the bound of both goes.
+                # The two lists are now disjoint. A bound that occurs in both is where two intervals touch, so dropping
+                # it merges them.
                 self.bounds = sorted(set(bounds).symmetric_difference(theirs))
                 return
         for i in range(0, len(theirs), 2):
@@ -196,24 +198,27 @@ class CausalContext:
         return CausalContext.of_bounds(self.table, self.bounds.copy())
 
     def union(self, other: "CausalContext") -> "CausalContext":
-        """The dots of either context, as a new one."""
+        """Returns a new context with the dots of both contexts."""
         result = self.copy()
         result.update(other)
         return result
 
     def intersection(self, other: "CausalContext") -> "CausalContext":
-        """The dots of both contexts, as a new one. O(k log n) for k own intervals."""
+        """Returns a new context with the common dots. O(k log n), where this context has k intervals."""
         require_same_table(self, other)
         mine = self.bounds
         return CausalContext.of_bounds(self.table, _without(mine, _without(mine, other.bounds)))
 
     def difference(self, other: "CausalContext") -> "CausalContext":
-        """The dots that the other context lacks, as a new one. O(k log n) for k own intervals."""
+        """Returns a new context with the dots that `other` lacks. O(k log n), where this context has k intervals."""
         require_same_table(self, other)
         return CausalContext.of_bounds(self.table, _without(self.bounds, other.bounds))
 
     def issubset(self, other: "CausalContext") -> bool:
-        """Whether every dot of this context is in the other. O(k log n) for k own intervals."""
+        """Returns whether `other` contains every dot of this context.
+
+        O(k log n), where this context has k intervals.
+        """
         require_same_table(self, other)
         theirs = other.bounds
         mine = self.bounds
@@ -229,10 +234,10 @@ class CausalContext:
 
 
 def require_same_table(a: CausalContext, b: CausalContext) -> None:
-    """Refuse to compare dots of two tables.
+    """Checks that two contexts use the same replica table, because their dots are not comparable otherwise.
 
     Raises:
-        ReplicaTableMismatch: the contexts belong to two tables.
+        ReplicaTableMismatch: the contexts belong to different tables.
     """
     if a.table is not b.table:
         raise _mismatch()
@@ -245,7 +250,7 @@ def _mismatch() -> ReplicaTableMismatch:
 
 
 def _bounds_of(dots: list[Dot]) -> list[int]:
-    """Flat intervals of sorted, distinct dots."""
+    """Converts sorted, distinct dots to a flat list of half-open intervals."""
     if dots and dots[-1] - dots[0] == len(dots) - 1:
         return [dots[0], dots[-1] + 1]
     bounds: list[int] = []
@@ -260,10 +265,10 @@ def _bounds_of(dots: list[Dot]) -> list[int]:
 
 
 def _insert(bounds: list[int], start: int, stop: int) -> None:
-    """Unite flat intervals with start .. stop - 1.
+    """Adds the interval [start, stop) to a flat list of intervals, in place.
 
-    Every bound within [start, stop] disappears into the new interval; an odd position says that the edge lies in, or
-    touches, an interval that is already there.
+    All bounds within [start, stop] are absorbed by the new interval. An odd bisection index means that this end of the
+    new interval is inside an existing interval or touches it, so the end needs no bound of its own.
     """
     low = bisect_left(bounds, start)
     high = bisect_right(bounds, stop)
@@ -276,9 +281,9 @@ def _insert(bounds: list[int], start: int, stop: int) -> None:
 
 
 def _without(a: list[int], b: list[int]) -> list[int]:
-    """The flat intervals of what is in `a` and not in `b`.
+    """Returns the flat intervals of the dots that are in `a` but not in `b`.
 
-    Intervals that `b` has whole, mostly all of them, cost a bisection each.
+    An interval that `b` covers completely, which is the common case, costs one bisection.
     """
     if not b:
         return a.copy()
@@ -291,7 +296,7 @@ def _without(a: list[int], b: list[int]) -> list[int]:
         elif b[low] >= stop:
             continue
         high = bisect_left(b, stop, low)
-        result += b[low:high]  # where b begins and ends within the interval, a without it ends and begins
+        result += b[low:high]  # each start of `b` ends an interval of the result, and each end starts one
         if not high & 1:
             result.append(stop)
     return result

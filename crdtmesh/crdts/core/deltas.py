@@ -15,7 +15,7 @@ S = TypeVar("S")
 
 
 def write_delta(writer: Writer, data_type: DataType[S], delta: Delta[S]) -> None:
-    """Write a delta into a message; several of them share the message's replica ids."""
+    """Writes a delta into a message. All deltas in a message share its list of replica ids."""
     writer.context(delta.context)
     data_type.encode(delta.store, writer)
 
@@ -31,7 +31,7 @@ def read_delta(reader: Reader, data_type: DataType[S]) -> Delta[S]:
 
 
 def encode_delta(data_type: DataType[S], delta: Delta[S]) -> bytes:
-    """The canonical bytes of a delta or state with its context: equal ones have equal bytes everywhere."""
+    """Returns the canonical bytes of a delta or state with its context. Equal deltas have equal bytes on all nodes."""
     writer = Writer(delta.context.table)
     write_delta(writer, data_type, delta)
     return writer.finish()
@@ -40,13 +40,13 @@ def encode_delta(data_type: DataType[S], delta: Delta[S]) -> bytes:
 def decode_delta(
     data_type: DataType[S], data: bytes, table: ReplicaTable, *, size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX
 ) -> Delta[S]:
-    """A delta or state from its bytes.
+    """Decodes a delta or state.
 
     Args:
-        data_type: the type that wrote it.
-        data: bytes, from anywhere.
-        table: new replica ids are interned here.
-        size_bytes_max: a longer message is refused unread.
+        data_type: the type that encoded it.
+        data: the encoded bytes, which may be untrusted.
+        table: the table into which new replica ids are interned.
+        size_bytes_max: a larger message is rejected without being parsed.
 
     Raises:
         CodecError: the bytes are not a delta of this type.
@@ -58,23 +58,23 @@ def decode_delta(
 
 
 def encode_store(data_type: DataType[S], store: S, table: ReplicaTable) -> bytes:
-    """The canonical bytes of a store alone, under the context of its own live dots.
+    """Returns the canonical bytes of a store, using only its live dots as the context.
 
-    This is what entries are stored, compared and digested by: two replicas with equal live parts have equal bytes,
-    whatever else they know. `decode_delta` reads it back, with that context.
+    Entries are stored, compared and hashed in this form. Two replicas with the same live data produce the same bytes,
+    even if their full contexts differ. `decode_delta` reads the result.
     """
     return encode_delta(data_type, Delta(store, CausalContext(table, data_type.dots(store))))
 
 
 def join(data_type: DataType[S], a: Delta[S], b: Delta[S]) -> Delta[S]:
-    """The join of two states or deltas, as a new one."""
+    """Returns the join of two states or deltas, without modifying them."""
     return Delta(data_type.join(a.store, a.context, b.store, b.context), a.context.union(b.context))
 
 
 def decompose(data_type: DataType[S], state: Delta[S]) -> Iterator[Delta[S]]:
     """The join-irreducible parts of a state: one for each of its dots, live or removed. O(n log n).
 
-    Source: Enes et al., ICDE 2019; one dot store under one context.
+    Source: Enes et al., ICDE 2019, applied to one dot store under one context.
     """
     live = sorted(data_type.dots(state.store))
     alone = dict(_alone(data_type, state.store, live)) if live else {}
@@ -83,7 +83,10 @@ def decompose(data_type: DataType[S], state: Delta[S]) -> Iterator[Delta[S]]:
 
 
 def _alone(data_type: DataType[S], store: S, dots: Sequence[Dot]) -> Iterator[tuple[Dot, S]]:
-    """The store of each of these dots, its only ones, which ascend. Halved again and again: each half is read once."""
+    """Yields each dot with the store restricted to that dot. `dots` must be all dots of the store, sorted.
+
+    The store is halved recursively, which avoids a scan of the whole store for each dot.
+    """
     if len(dots) == 1:
         yield dots[0], data_type.restrict(store, dots[0].__eq__)
         return
@@ -93,9 +96,10 @@ def _alone(data_type: DataType[S], store: S, dots: Sequence[Dot]) -> Iterator[tu
 
 
 def difference(data_type: DataType[S], a: Delta[S], b: Delta[S]) -> Delta[S]:
-    """The least state whose join with b is that of a with b; bottom if b already holds all of a.
+    """Returns the smallest delta that has the same effect on `b` as joining `a`. It is empty if `b` includes `a`.
 
-    A part of a is news to b if b does not know its dot, or still holds live what a has removed.
+    The delta contains the dots of `a` that `b` has not seen, and the dots that `a` has removed but are still live in
+    `b`.
     """
     require_same_table(a.context, b.context)
     news = a.context.difference(b.context)

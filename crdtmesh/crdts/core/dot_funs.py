@@ -30,7 +30,7 @@ class DotFunType(abc.ABC, Generic[V]):
     name: ClassVar[str]
     operations: ClassVar[Mapping[str, tuple[str, ...]]]
     removal: ClassVar[str]
-    """The operation without arguments that supersedes all that it has seen."""
+    """Name of the operation that takes no arguments and removes all observed dots."""
 
     def bottom(self) -> dict[Dot, V]:
         """A new empty store."""
@@ -49,7 +49,7 @@ class DotFunType(abc.ABC, Generic[V]):
         return store.copy()
 
     def restrict(self, store: dict[Dot, V], keep: Callable[[Dot], bool]) -> dict[Dot, V]:
-        """The payloads whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return {dot: payload for dot, payload in store.items() if keep(dot)}
 
     def join(
@@ -62,11 +62,11 @@ class DotFunType(abc.ABC, Generic[V]):
     def absorb(
         self, store: dict[Dot, V], context: CausalContext, delta: Delta[dict[Dot, V]]
     ) -> tuple[dict[Dot, V], Touched]:
-        """The join in place; O(payloads of the store or dots of the delta, whichever are fewer)."""
+        """Joins a delta in place, in O(min(payloads in the store, dots in the delta))."""
         return store, WHOLE if absorb_dot_fun(store, context, delta.store, delta.context) else ()
 
     def mutate(self, store: dict[Dot, V], operation: Operation, mutation: Mutation) -> Delta[dict[Dot, V]] | None:
-        """The delta of an operation; see the module of the type for what has no effect."""
+        """Returns the delta of an operation, or None if it has no effect (see the module of each type)."""
         require_operation(self.name, operation, self.operations)
         if operation.name == self.removal:
             return Delta({}, CausalContext(mutation.table, (mutation.next_dot(), *store))) if store else None
@@ -74,22 +74,22 @@ class DotFunType(abc.ABC, Generic[V]):
 
     @abc.abstractmethod
     def _write(self, store: dict[Dot, V], operation: Operation, mutation: Mutation) -> Delta[dict[Dot, V]] | None:
-        """The delta of any other operation of the type, whose number of arguments fits."""
+        """Returns the delta of any operation other than the removal. The number of arguments is already checked."""
 
     def stamp(self, store: dict[Dot, V]) -> Stamp | None:
-        """None: this type has no stamps."""
+        """Returns None, because this type has no stamps."""
         return None
 
     @abc.abstractmethod
     def value(self, store: dict[Dot, V]) -> PlainValue:
-        """The value of the store, as fresh plain data."""
+        """Returns the value of the store as newly created plain data."""
 
     def encode(self, store: dict[Dot, V], writer: Writer) -> None:
         """Write the size, then dot and payload of each entry in canonical order."""
         write_dot_fun(store, writer, lambda payload: self._write_payload(writer, payload))
 
     def decode(self, reader: Reader) -> dict[Dot, V]:
-        """Read entries."""
+        """Reads a store that `encode` wrote."""
         return read_dot_fun(reader, lambda dot: self._read_payload(reader, dot))
 
     @abc.abstractmethod
@@ -98,19 +98,19 @@ class DotFunType(abc.ABC, Generic[V]):
 
     @abc.abstractmethod
     def _read_payload(self, reader: Reader, dot: Dot) -> V:
-        """Read the payload of a dot; raise CodecError for one that no operation writes."""
+        """Reads the payload of a dot. Raises `CodecError` for a payload that no operation can produce."""
 
 
 def written(mutation: Mutation, payload: V, superseded: tuple[Dot, ...] | list[Dot]) -> Delta[dict[Dot, V]]:
-    """The delta of one write: a payload under the next dot, in place of what it supersedes."""
+    """Returns a delta that stores `payload` under a fresh dot and removes the `superseded` dots."""
     dot = mutation.next_dot()
     return Delta({dot: payload}, CausalContext.of_write(mutation.table, dot, superseded))
 
 
 def slots(store: Mapping[Dot, V]) -> dict[int, V]:
-    """Interned replica to its newest payload, for types in which each replica replaces its own payload only.
+    """Maps each interned replica to its newest payload, for types in which a replica replaces only its own payload.
 
-    Where lost deltas left several payloads of one replica live, the newest includes the others.
+    If lost deltas left several payloads of one replica live, the newest payload includes the older ones.
     """
     newest: dict[int, Dot] = {}
     for dot in store:

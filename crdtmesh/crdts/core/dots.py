@@ -13,10 +13,10 @@ from typing import Final, TypeAlias
 from crdtmesh.crdts.errors import ReplicaTableFull
 
 Dot: TypeAlias = int
-"""`replica << 44 | n`, with 1 <= n < 2**44. An alias and not a NewType: dots are computed with in the hottest loops."""
+"""`replica << 44 | n`, with 1 <= n < 2**44. Not a NewType, because the hottest loops do arithmetic on dots."""
 
 DOT_BITS: Final = 44
-"""Bits of n. At a million mutations a second of one replica id they last for 200 days; a replica id lasts one run."""
+"""Bits of n. They last 200 days at a million mutations a second, and a node gets a new replica id at each start."""
 
 N_MAX: Final = (1 << DOT_BITS) - 1
 """Greatest n of a dot."""
@@ -25,15 +25,18 @@ REPLICA_ID_BYTES: Final = 16
 """Length of a replica id: 128 random bits, drawn at each start of a node."""
 
 REPLICA_CAPACITY_MAX: Final = (1 << 16) - 1
-"""Most replica ids of one table. 44 + 16 bits keep every dot within two 30-bit digits of a CPython int; 65,535 starts
-of nodes outlast retirement by far, and fill 8 MB at worst."""
+"""Maximum number of replica ids in one table.
+
+With 44 + 16 bits, every dot fits in two 30-bit digits of a CPython int. Old replica ids are retired long before 65,535
+node starts, and a full table takes at most 8 MB.
+"""
 
 
 def pack_dot(replica: int, n: int) -> Dot:
     """The dot of the n-th mutation of a replica.
 
     Raises:
-        ValueError: n is not in 1 .. 2**44 - 1, or the replica is not one that a table hands out.
+        ValueError: n is not in 1 .. 2**44 - 1, or the replica is outside the range that a table assigns.
     """
     if not 1 <= n <= N_MAX:
         raise ValueError(f"a dot's n must be in 1 .. 2**44 - 1, got {n}")
@@ -55,8 +58,8 @@ def n_of(dot: Dot) -> int:
 class ReplicaTable:
     """Interns replica ids to small integers, up to an explicit capacity.
 
-    One table serves one shard. It only grows; an interned replica keeps its integer as long as the table lives.
-    Integer 0 is never handed out: it is kept for the marks of retired replicas.
+    Each shard has one table. The table only grows, and an interned replica never changes its integer. Integer 0 is
+    never assigned, because it is reserved for the markers of retired replicas.
     """
 
     __slots__ = ("_fresh", "_ids", "_numbers", "capacity")
@@ -76,11 +79,11 @@ class ReplicaTable:
         return replica_id in self._numbers
 
     def intern(self, replica_id: bytes) -> int:
-        """The small integer of a replica id, which is added if it is new.
+        """Returns the integer of a replica id, and adds the id if it is new.
 
         Raises:
-            ValueError: the id has not 16 bytes.
-            TypeError: it is text.
+            ValueError: the id is not 16 bytes long.
+            TypeError: the id is a string.
             ReplicaTableFull: the id is new and the table is at its capacity; nothing was added.
         """
         number = self._numbers.get(replica_id)
@@ -92,8 +95,9 @@ class ReplicaTable:
             raise ValueError(f"a replica id has {REPLICA_ID_BYTES} bytes, got {len(replica_id)}")
         if len(self._numbers) >= self.capacity:
             raise ReplicaTableFull(f"replica table holds capacity={self.capacity} replica ids; retire old ones")
-        # A long update is worked out in a thread, and may find new replica ids in the contents of a `UWMap`. Each of
-        # these steps is one for other threads, so no two ids get one number, and no id is found before it is here.
+        # This must be thread-safe, because a large update is computed in a worker thread, which may find new replica
+        # ids inside a `UWMap`. Each step below is atomic, so two ids never get the same number, and a number is
+        # published in `_numbers` only after it is in `_ids`.
         number = next(self._fresh)
         self._ids[number] = bytes(replica_id)
         taken = self._numbers.setdefault(self._ids[number], number)
@@ -109,7 +113,7 @@ class ReplicaTable:
         """Returns the replica id of an interned integer.
 
         Raises:
-            LookupError: the integer was not handed out by this table.
+            LookupError: the integer was not assigned by this table.
         """
         replica_id = self._ids.get(replica) if replica else None
         if replica_id is None:

@@ -10,16 +10,19 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-# The dearest items, entries of a map of maps, take 6 µs each.
+# Items between two pauses. The most expensive items, entries of a map of maps, take 6 µs each.
 _IN_A_ROW: Final = 256
 
 
 def pause() -> None:
-    """Lets another thread have the interpreter, if one waits for it."""
+    """Lets a waiting thread take the GIL."""
 
 
 def with_pauses(items: Collection[T]) -> Iterable[T]:
-    """The items in their order, for one pass; with a pause now and then, where a call for each would cost too much."""
+    """Returns a single-use iterable over the items that periodically lets other threads take the GIL.
+
+    Use it in loops where calling `pause` for each item would be too slow.
+    """
     if len(items) <= _IN_A_ROW:
         return items
     rest = iter(items)

@@ -30,23 +30,23 @@ from crdtmesh.crdts.core.stores import (
 from crdtmesh.crdts.core.values import PlainValue
 
 UNMARKED: Final = (b"",)
-"""The kinds of a type that keeps one kind of marks."""
+"""The value of `kinds` for a type with only one kind of marker, which needs no prefix."""
 ADDED: Final = b"\0"
 REMOVED: Final = b"\1"
 
 
 class KeyedDotsType(abc.ABC):
-    """Base of sets whose operations are about one element each, but for the one that empties them."""
+    """Base class of sets in which each operation affects one element, except for the operation that empties the set."""
 
     name: ClassVar[str]
     operations: ClassVar[Mapping[str, tuple[str, ...]]]
     kinds: ClassVar[tuple[bytes, ...]]
-    """The prefixes of an element's bytes, all of one length, in the order of the encoding."""
+    """The prefix for each kind of marker, in encoding order. All prefixes have the same length."""
     emptied_by: ClassVar[str] = "reset"
-    """The operation without an element: it supersedes all dots that it has seen."""
+    """Name of the operation that takes no element and removes all observed dots."""
 
     def bottom(self) -> KeyedDots:
-        """A set that nobody has changed."""
+        """Returns a new empty set."""
         return KeyedDots()
 
     def is_bottom(self, store: KeyedDots) -> bool:
@@ -62,7 +62,7 @@ class KeyedDotsType(abc.ABC):
         return store.copy()
 
     def restrict(self, store: KeyedDots, keep: Callable[[Dot], bool]) -> KeyedDots:
-        """The marks with a dot to be kept, and those dots of them."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         restricted = ((key, dot_set(filter(keep, dots_of(dots)))) for key, dots in store.keys.items())
         return KeyedDots({key: dots for key, dots in restricted if dots is not None})
 
@@ -72,11 +72,11 @@ class KeyedDotsType(abc.ABC):
         return KeyedDots(join_dot_maps(a.keys, a_context, b.keys, b_context, join_dot_sets))
 
     def absorb(self, store: KeyedDots, context: CausalContext, delta: Delta[KeyedDots]) -> tuple[KeyedDots, Touched]:
-        """The join in place; O(delta), and once in the life of a set O(set) to index its dots for removals."""
+        """Joins a delta in place, in O(delta). The first removal also builds the set's dot index, in O(set)."""
         return store, store.absorb(context, delta.store, delta.context)
 
     def mutate(self, store: KeyedDots, operation: Operation, mutation: Mutation) -> Delta[KeyedDots] | None:
-        """The delta of an operation; see the module of the type for what has no effect."""
+        """Returns the delta of an operation, or None if it has no effect (see the module of each type)."""
         require_operation(self.name, operation, self.operations)
         if operation.name != self.emptied_by:
             return self._write(store, operation.name, values.encode(operation.arguments[0]), mutation)
@@ -89,7 +89,7 @@ class KeyedDotsType(abc.ABC):
         """The delta of an operation on an element."""
 
     def stamp(self, store: KeyedDots) -> Stamp | None:
-        """None: this type has no stamps."""
+        """Returns None, because this type has no stamps."""
         return None
 
     @abc.abstractmethod
@@ -106,7 +106,7 @@ class KeyedDotsType(abc.ABC):
             write_keyed_dots({key[width:]: dots for key, dots in store.keys.items() if key.startswith(kind)}, writer)
 
     def decode(self, reader: Reader) -> KeyedDots:
-        """Read elements; of each kind they come in ascending order, each once."""
+        """Reads a store. The elements of each kind must be distinct and in ascending order."""
         if self.kinds == UNMARKED:
             return KeyedDots(read_keyed_dots(reader))
         keys: dict[bytes, DotSet] = {}
@@ -116,12 +116,12 @@ class KeyedDotsType(abc.ABC):
 
 
 class AddRemoveType(KeyedDotsType):
-    """Base of sets that keep a mark for adds and one for removals: an element with both is out."""
+    """Base class of sets with separate markers for adds and removals. An element with both markers is absent."""
 
     kinds: ClassVar[tuple[bytes, ...]] = (ADDED, REMOVED)
 
     def absorb(self, store: KeyedDots, context: CausalContext, delta: Delta[KeyedDots]) -> tuple[KeyedDots, Touched]:
-        """The join in place; names no elements, since a mark may change where the element reads the same."""
+        """Joins a delta in place. Reports `WHOLE`, because a changed marker does not imply a changed element."""
         return store, WHOLE if store.absorb(context, delta.store, delta.context) else ()
 
     def value(self, store: KeyedDots) -> tuple[PlainValue, ...]:

@@ -7,15 +7,15 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 
 
 class LocalMutation:
-    """Hands out the run of dots of one event, and its stamps.
+    """Allocates the consecutive dots and the stamps of one update.
 
-    After an error the holder sets `last_n` back to what it was: dots that nobody has seen are free again.
+    If the update fails, the caller resets `last_n`. The dots can be reused because no other replica has seen them.
 
     Args:
-        table: the table of the holder's dots.
-        replica: the holder's own replica, as interned there.
-        last_n: number of the holder's last dot; 0 if it has issued none.
-        clock: the holder's clock.
+        table: the replica table that the dots refer to.
+        replica: the local replica, as interned in `table`.
+        last_n: number of the local replica's last dot, or 0 if it has issued none.
+        clock: the local hybrid clock.
         now_ms: wall clock, in milliseconds since 1970.
         keeps_deleted: see `Mutation`.
     """
@@ -40,10 +40,10 @@ class LocalMutation:
         self.keeps_deleted: Final = keeps_deleted
 
     def next_dot(self) -> Dot:
-        """The next dot.
+        """Allocates the next dot.
 
         Raises:
-            ValueError: the replica id has used up its 2**44 - 1 dots; the holder needs a new one.
+            ValueError: the replica id has used up its 2**44 - 1 dots and must be replaced.
         """
         n = self.last_n + 1
         if n > N_MAX:
@@ -52,6 +52,7 @@ class LocalMutation:
         return self.replica << DOT_BITS | n
 
     def stamp(self, after: Stamp | None) -> Stamp:
-        """A stamp greater than all that the clock knows and than `after`."""
-        # A clock may serve several holders; a stamp bears the replica id of its dot, by which others read it.
+        """Returns a stamp that is greater than `after` and than all stamps that the clock has seen."""
+        # The clock may be shared by several replicas. The stamp must carry the replica id of its dot, because decoders
+        # derive the stamp's id from the dot.
         return Stamp(self._clock.stamp(now_ms=self.now_ms, after=after).time, self.table.id_of(self.replica))

@@ -9,8 +9,11 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
 
 ARGUMENTS_MAX: Final = 15
-"""Of an operation that ends with `*arguments`: key, type and operation for each of the maps that may be within each
-other (`mixed_maps.NESTING_MAX`), and at most three arguments of the operation at its end."""
+"""Maximum number of arguments of an operation that ends with `*arguments`.
+
+Each level of nested maps (`mixed_maps.NESTING_MAX`) takes a key, a type and an operation name, and the innermost
+operation takes at most three arguments.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,33 +22,33 @@ class Operation:
 
     Attributes:
         name: the mutator; each type lists its own in `operations`.
-        arguments: plain values, checked by the type; a tuple (or a list) also where there is one.
+        arguments: plain values, which the type validates. Must be a tuple or a list, even for a single argument.
     """
 
     name: str
     arguments: tuple[PlainValue, ...] | list[PlainValue] = ()
 
 
-class SizedOperations(tuple[Operation, ...]):  # noqa: SLOT001 - a tuple has no room for slots
-    """Operations of a long update with their size: to add it up takes long, and it is asked for several times.
+class SizedOperations(tuple[Operation, ...]):  # noqa: SLOT001 - tuple subclasses cannot have slots
+    """The operations of a large update with their cached size, which is slow to compute and needed several times.
 
     Attributes:
-        size_bytes: roughly what they add to an entry.
+        size_bytes: approximate number of bytes that the operations add to an entry.
     """
 
     size_bytes: int
 
 
 def require_operation(type_name: str, operation: Operation, known: Mapping[str, tuple[str, ...]]) -> None:
-    """Refuse an operation that a type does not have, or has with other or another number of arguments.
+    """Checks that a type has an operation, and that the operation has the right number of arguments.
 
     Args:
-        type_name: for the message.
-        operation: what was asked for.
-        known: the names of the arguments of each operation of the type, as `DataType.operations` has them.
+        type_name: used in the error message.
+        operation: the operation to check.
+        known: the type's `DataType.operations`.
 
     Raises:
-        InvalidOperation: with the nearest known name, or with the arguments that there should be.
+        InvalidOperation: the message suggests the closest known name, or lists the expected arguments.
     """
     names = known.get(operation.name)
     if names is None:
@@ -71,7 +74,7 @@ def _require_number(called: str, count: int, names: tuple[str, ...]) -> None:
 
 
 def nearest(name: str, known: Mapping[str, object]) -> str:
-    """The end of an error message about an unknown name: the nearest known one whatever its case, or all of them."""
+    """Returns an error message suffix that suggests the closest known name (ignoring case) or lists all names."""
     folded = {each.casefold(): each for each in known}
     close = difflib.get_close_matches(str(name)[:64].casefold(), folded, n=1)
     return f"; did you mean {folded[close[0]]!r}?" if close else f"; it has {', '.join(sorted(known))}"

@@ -14,28 +14,29 @@ from crdtmesh.crdts.core.writer import FORMAT, ONE_DOT
 from crdtmesh.crdts.errors import CodecError, ReplicaTableFull, shorten
 
 MESSAGE_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024 + 64 * 1024
-"""Largest message that is decoded by default: the hard limit of an entry, 4 MiB, and room for contexts and keys."""
+"""Default size limit for decoding: the 4 MiB hard limit of an entry, plus space for contexts and keys."""
 
 AMOUNT_MAX: Final = (1 << 63) - 1
 """Greatest amount of a counter entry."""
 
 _ALIKE_MIN: Final = 8
-"""From so many on things of one form are read in columns."""
+"""Minimum number of consecutive records with the same layout that are read as columns."""
 
 _BINARY_WIDTHS: Final = {b"\xc4": 1, b"\xc5": 2, b"\xc6": 4}
-"""msgpack's binary items: first byte, and how many bytes of length follow it."""
+"""Maps the first byte of a msgpack binary item to the size of the length field that follows."""
 
 
 class Reader:
-    """Reads one message that anyone may have sent; every method raises `CodecError` for what it did not expect.
+    """Reads one untrusted message. Every method raises `CodecError` on unexpected input.
 
     Args:
-        data: the message, or its items if somebody has unpacked it already; they are only read.
+        data: the message, or its already unpacked items, which are not modified.
         table: the table that the replica ids are interned into.
-        size_bytes_max: a longer message is refused unread.
+        size_bytes_max: a larger message is rejected without being parsed.
 
     Raises:
-        CodecError: too long, not flat msgpack, another format, or malformed replica ids.
+        CodecError: the message is too large, is not flat msgpack, has another format number, or has malformed replica
+            ids.
     """
 
     __slots__ = (
@@ -65,21 +66,22 @@ class Reader:
         if type(ids) is not bytes:
             raise CodecError(f"expected replica ids, got {shorten(ids)}")
         self.table = table
-        # Anything may stand anywhere; whoever takes an item looks at its type.
+        # The items are unvalidated, so each method must check the type of the item that it reads.
         self._items: list[Any] = items
         self._at = 2
         self._used = 0
         number = table.find(ids)
         self._replicas = self._intern(ids) if number is None else [number]
-        # The context read last: for a single interval its first dot, and else where each interval's ranks begin, and
-        # what to add to them for the dot. Before the first context no rank is in bounds.
+        # Maps ranks to dots in the most recently read context. For a single interval, `_rank_base` is its first dot.
+        # Otherwise `_rank_starts` has the first rank of each interval, and `_rank_bases` the offset from rank to dot.
+        # No rank is valid until a context has been read.
         self._rank_total = self._rank_base = 0
         self._rank_starts: Sequence[int] = ()
         self._rank_bases: Sequence[int] = ()
         self._seen: set[Dot] = set()
 
     def integer(self, greatest: int = AMOUNT_MAX, *, least: int = 0) -> int:
-        """Read an integer within closed bounds."""
+        """Reads an integer between `least` and `greatest`, inclusive."""
         at = self._at
         item = self._items[at] if at < len(self._items) else None
         if type(item) is not int or not least <= item <= greatest:
@@ -88,7 +90,7 @@ class Reader:
         return item
 
     def count(self) -> int:
-        """Read how many things follow; never more than there are items left, so it is safe to loop over."""
+        """Reads a count. It cannot exceed the number of remaining items, so it is safe as a loop bound."""
         at = self._at + 1
         left = len(self._items) - at
         item = self._items[at - 1] if left >= 0 else None
@@ -120,7 +122,7 @@ class Reader:
         return values.canonical_all(self._column(count))
 
     def replica(self) -> int:
-        """Read a replica, as interned in the reader's table. Ids are mentioned in the order of the header."""
+        """Reads a replica and returns its interned integer. Ids must first occur in the order of the header."""
         place = self.integer(len(self._replicas) - 1)
         if place >= self._used:
             if place > self._used:
@@ -129,7 +131,7 @@ class Reader:
         return self._replicas[place]
 
     def context(self) -> CausalContext:
-        """Read a context; the dots read from here on are ranks in it, until the next context."""
+        """Reads a context. Until the next context, dots are read as ranks in this context."""
         if self._seen:
             self._seen = set()
         at, items = self._at, self._items
@@ -190,7 +192,7 @@ class Reader:
         self._rank_total = rank
 
     def value_and_dots(self) -> tuple[bytes, int | frozenset[Dot]]:
-        """Read a column of one value and one of its dots, as `Writer.value_and_dots` writes them after their length."""
+        """Reads one value and its dot set, as written by `Writer.value_and_dots`. The count was already read."""
         at, items = self._at, self._items
         self._at = at + 2
         if at + 2 > len(items):
@@ -241,7 +243,7 @@ class Reader:
         return frozenset(map(self.dot_at, ranks))
 
     def dot_at(self, rank: int) -> Dot:
-        """The dot of a rank. No dot comes twice: two store entries never share one."""
+        """Returns the dot with this rank. Rejects a repeated dot, because two entries of a store never share a dot."""
         starts = self._rank_starts
         dot = rank + (self._rank_bases[bisect_right(starts, rank) - 1] if starts else self._rank_base)
         if dot in self._seen:
@@ -250,7 +252,7 @@ class Reader:
         return dot
 
     def dots_at(self, ranks: Sequence[int]) -> list[Dot]:
-        """The dots of many ranks, as `dot_at`; in the time of C where the context is one interval."""
+        """Applies `dot_at` to many ranks, with a fast path if the context is a single interval."""
         if set(map(type, ranks)) != {int} or min(ranks) < 0 or max(ranks) >= self._rank_total:
             raise CodecError("expected a column of ranks in the context before it")
         if self._rank_starts:
@@ -288,13 +290,13 @@ class Reader:
             count += 1
         end = self._at + width * count
         columns = [items[first:end:width] for first in range(self._at, self._at + width)]
-        if set(map(type, columns[at])) != {int}:  # Python holds 1 == 1.0 == True
+        if set(map(type, columns[at])) != {int}:  # needed because 1 == 1.0 == True in Python
             raise CodecError("expected a column of integers")
         self._at = end
         return columns
 
     def finish(self) -> None:
-        """Refuse a message that goes on after its last item, or names replica ids that it never mentions."""
+        """Checks that all items were read and that every replica id in the header was used."""
         if self._at != len(self._items):
             raise CodecError(f"expected the end of the message, got {len(self._items) - self._at} more items")
         if self._used != len(self._replicas):
@@ -337,9 +339,9 @@ class Reader:
 
 
 def named_replica_ids(message: bytes) -> list[bytes] | None:
-    """The replica ids that the head of a message names, without reading on; None for a head that is none.
+    """Returns the replica ids in a message's header without parsing the rest, or None if the header is malformed.
 
-    For whoever wants to see a whole message before it leaves a trace in a table.
+    This lets a caller inspect a message before any of its ids are interned in a table.
     """
     start = 1 + HEADER_SIZES.get(message[0], 1) if message else 0
     width = _BINARY_WIDTHS.get(message[start : start + 1])
@@ -351,7 +353,7 @@ def named_replica_ids(message: bytes) -> list[bytes] | None:
 
 
 def require_ascending(keys: Sequence[int] | Sequence[bytes]) -> None:
-    """Refuse keys that are not strictly ascending: they would be unsorted, or duplicates.
+    """Checks that the keys are sorted and distinct.
 
     Raises:
         CodecError: some pair is out of order.

@@ -16,11 +16,13 @@ from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.errors import CodecError
 
 Scalar: TypeAlias = bool | int | float | str | bytes | msgpack.ExtType | None
-"""The items that the flat decoder yields. A reader that expects another type refuses a Timestamp."""
+"""An item that the flat decoder yields. It can also yield a msgpack Timestamp, which readers reject by type."""
 
 pack_scalar: Final = cast("Callable[[object], bytes]", msgpack.Packer(use_bin_type=True).pack)
-"""Shortest msgpack form of one scalar. One packer is kept: making one takes twice as long as packing a small
-item."""
+"""Packs one scalar in its shortest msgpack form.
+
+The packer is reused, because creating a packer takes twice as long as packing a small item.
+"""
 
 
 SHORT_BYTES_MAX: Final = 256
@@ -30,21 +32,21 @@ reads the items rejects any list among them."""
 
 
 _AT_A_TIME: Final = 4 * 1024
-"""A long message is decoded in several calls, between which other threads may go on."""
+"""Scalars per decoder call. A large message is decoded in several calls so that other threads can run in between."""
 
 
 HEADER_SIZES: Final = {0xDC: 3, 0xDD: 5}
-"""By its first byte, the length of an array's header; 1 for every other."""
+"""Maps the first byte of an array header to the header's size. All other array headers take 1 byte."""
 
 
 def pack_flat(scalars: Sequence[Scalar]) -> bytes:
-    """Many scalars, one after the other, in one call of the C encoder."""
+    """Packs a sequence of scalars without an array header, in one call of the C encoder."""
     packed: bytes = pack_scalar(scalars)
     return packed[HEADER_SIZES.get(packed[0], 1) :]
 
 
 def pack_header(count: int) -> bytes:
-    """The header of a message of so many scalars: the head of an array, in its shortest form."""
+    """Returns the shortest msgpack header for an array of `count` items."""
     if count < 16:
         return bytes((0x90 | count,))
     if count < 1 << 16:
@@ -56,7 +58,7 @@ def unpack_message(data: bytes) -> list[Scalar]:
     """The scalars of a message.
 
     Raises:
-        CodecError: the bytes are not one array of scalars, and nothing more, with its shortest header.
+        CodecError: the bytes are not exactly one array of scalars with the shortest possible header.
     Complexity: linear, in one pass of the C decoder.
     """
     if len(data) <= SHORT_BYTES_MAX:
@@ -74,7 +76,7 @@ def unpack_message(data: bytes) -> list[Scalar]:
 
 
 def unpack_scalars(data: bytes) -> list[Scalar]:
-    """All scalars of a flat run, in order.
+    """Decodes a sequence of scalars that has no array header.
 
     Raises:
         CodecError: the bytes are not flat msgpack, or end within an item.

@@ -37,10 +37,10 @@ class Ordered(Protocol):
 
 
 P = TypeVar("P", bound=Ordered)
-"""Payloads are compared when one dot names two of them, which only a replica id used twice can bring about."""
+"""A payload type. Payloads are compared if two have the same dot, which happens only if a replica id is reused."""
 
 _SCANNED_UP_TO: Final = 16
-"""A store of at most this many entries is scanned for dots; a larger `KeyedDots` builds its index when first asked."""
+"""A store with at most this many entries is scanned for dots. A larger `KeyedDots` builds an index on first use."""
 
 
 # --- DotSet
@@ -60,7 +60,7 @@ def dot_set(dots: Iterable[Dot]) -> DotSet | None:
 def join_dot_sets(
     a: DotSet | None, a_context: CausalContext, b: DotSet | None, b_context: CausalContext
 ) -> DotSet | None:
-    """The join of two dot sets: what both hold, and of the rest what the other has not seen."""
+    """Joins two dot sets: keeps the common dots, and the dots of each side that the other side has not seen."""
     if a == b:
         return a
     ours = frozenset(() if a is None else dots_of(a))
@@ -77,7 +77,7 @@ def join_dot_sets(
 def join_dot_funs(
     a: Mapping[Dot, P], a_context: CausalContext, b: Mapping[Dot, P], b_context: CausalContext
 ) -> dict[Dot, P]:
-    """The join of two dot functions, as a new dict. Under one dot the greater payload wins."""
+    """Returns the join of two dot functions as a new dict. If a dot has two payloads, the greater payload wins."""
     result: dict[Dot, P] = {}
     for dot, payload in a.items():
         theirs = b.get(dot)
@@ -95,7 +95,7 @@ def absorb_dot_fun(
     """Join a delta into a dot function in place.
 
     Returns:
-        Whether the store became different.
+        Whether the store changed.
     Complexity: O(live dots of the store or dots of the delta's context, whichever are fewer).
     """
     if context.table is not delta_context.table:
@@ -132,7 +132,10 @@ def spoken_dots(store: Mapping[Dot, object], context: CausalContext) -> list[Dot
 
 
 def spans(context: CausalContext, dot_sets: Collection[DotSet]) -> bool:
-    """Whether one interval of a context has all of these dots, in the time of C: so it is when a store is emptied."""
+    """Returns whether all dot sets are single dots within one interval of the context.
+
+    This is a fast check for the case in which a delta empties a store.
+    """
     if not dot_sets or set(map(type, dot_sets)) != {int}:
         return False
     dots = cast("Collection[int]", dot_sets)
@@ -176,10 +179,10 @@ def write_keyed_dots(keys: Mapping[bytes, DotSet], writer: Writer) -> None:
 
 
 def read_keyed_dots(reader: Reader) -> dict[bytes, DotSet]:
-    """Read what `write_keyed_dots` wrote.
+    """Reads a DotMap that `write_keyed_dots` wrote.
 
     Raises:
-        CodecError: the keys do not ascend, or the items are none of this.
+        CodecError: the keys are not in ascending order, or the items are malformed.
     """
     count = reader.count()
     if count == 1:
@@ -201,10 +204,10 @@ def join_dot_maps(
 
     Args:
         a: one map.
-        a_context: its context, which also speaks for everything nested in it.
+        a_context: its context, which also covers all nested stores.
         b: the other map.
         b_context: its context.
-        join_value: join of two values under the same contexts; None stands for the empty value.
+        join_value: joins two values under the same contexts; None represents the empty value.
     """
     result: dict[K, V] = {}
     for key in (*a, *(key for key in b if key not in a)):
@@ -263,7 +266,7 @@ class KeyedDots:
         key. The other keys are searched only if some dots are unaccounted for.
 
         Returns:
-            The keys whose dots became different.
+            The keys whose dots changed.
         """
         if context.table is not delta_context.table:
             require_same_table(context, delta_context)
@@ -271,7 +274,7 @@ class KeyedDots:
         known, spoken = context.bounds, delta_context.bounds
         count = len(spoken)
         if count == 4 and index is not None and not delta.keys:
-            # The removal of an element with one dot, and the dot of the removal itself.
+            # Fast path for removing an element that has one dot. The context holds that dot and the removal's own dot.
             dot = spoken[0]
             key = index.get(dot)
             if (
@@ -296,7 +299,7 @@ class KeyedDots:
                 type(theirs) is int
                 and not bisect_right(known, theirs) & 1
                 and (ours is None or (type(ours) is int and ours != theirs and bisect_right(spoken, ours) & 1))
-            ):  # an add in place of nothing, or of the one dot it supersedes: by far the most frequent
+            ):  # the most common case: an add of a new element, or an add that supersedes the element's only dot
                 keys[key] = theirs
                 unaccounted -= 1 if ours is None else 2
                 if index is not None:
@@ -314,12 +317,12 @@ class KeyedDots:
                 touched.append(key)
         if unaccounted:
             if unaccounted == 2 and count == 4 and index is not None and not delta.keys:
-                return self._remove((spoken[0], spoken[2]), index)  # one dot, and that of the removal itself
+                return self._remove((spoken[0], spoken[2]), index)  # the removed dot and the removal's own dot
             touched += self._drop_spoken(delta.keys, delta_context, spoken_count)
         return touched
 
     def _remove(self, dots: Iterable[Dot], index: dict[Dot, bytes]) -> list[bytes]:
-        """Drop the live ones of these dots."""
+        """Removes the given dots if they are live, and returns the affected keys."""
         keys = self.keys
         touched: list[bytes] = []
         for dot in dots:
@@ -334,7 +337,7 @@ class KeyedDots:
         return touched if len(touched) < 2 else list(dict.fromkeys(touched))
 
     def _shrink(self, key: bytes, dot: Dot) -> None:
-        """Take one of its several dots from a key; the index is the caller's."""
+        """Removes one dot from a key that has several. The caller updates the index."""
         self.keys[key] = cast("DotSet", dot_set(other for other in dots_of(self.keys[key]) if other != dot))
 
     def _replace(self, key: bytes, before: DotSet | None, after: DotSet | None) -> None:
@@ -349,7 +352,7 @@ class KeyedDots:
                 self._index[dot] = key
 
     def _drop_spoken(self, delta: Mapping[bytes, DotSet], delta_context: CausalContext, count: int) -> list[bytes]:
-        """Drop live dots that the delta speaks for and does not hold, wherever they are."""
+        """Removes the live dots that are in the delta's context but not in its store, and returns the affected keys."""
         if not delta and count > len(self.keys) and spans(delta_context, self.keys.values()):
             gone = list(self.keys)
             self.keys.clear()
@@ -376,7 +379,7 @@ class KeyedDots:
         return touched if len(touched) < 2 else list(dict.fromkeys(touched))
 
     def _look_up(self, bounds: list[int]) -> list[tuple[Dot, bytes]]:
-        """The live dots within flat intervals, with their keys."""
+        """Returns the live dots within the given intervals, with their keys. Builds the index if necessary."""
         index = self._index
         if index is None:
             index = self._index = {dot: key for key, dots in self.keys.items() for dot in dots_of(dots)}

@@ -39,19 +39,22 @@ VALUE_SIZE_BYTES_MAX: Final = 3 * 1024 * 1024
 concurrent values, the context, and the entry's other data."""
 
 VALUE_DEPTH_MAX: Final = 28
-"""Deepest nesting of lists and dicts: far beyond what documents need, far below Python's recursion limit of 1,000; and
-as protobuf a dict takes three messages a level, of which a parser takes 100, with up to six around the value."""
+"""Maximum nesting depth of lists and dicts.
+
+The limit comes from protobuf, whose parsers accept 100 nested messages: each level of a dict takes three messages, and
+up to six enclose the value. It is also far below Python's recursion limit of 1,000.
+"""
 
 INTEGER_MIN: Final = -(1 << 63)
 INTEGER_MAX: Final = (1 << 63) - 1
-"""Integers are those of 64 bits with sign, which every wire form and every client language has."""
+"""Integers are signed 64-bit, which every wire format and every client language supports."""
 
 BINARY: Final = (bytes, bytearray, memoryview)
 SEQUENCES: Final = (list, tuple)
-"""What counts as bytes, and as a list: made once, since to write them as unions takes longer than to ask."""
+"""The types accepted as bytes and as lists. They are constants because building a union costs more than the check."""
 
 _TEXT_HEADS: Final = frozenset((*range(0xA0, 0xC0), 0xD9, 0xDA, 0xDB))
-"""First bytes of msgpack's texts."""
+"""The possible first bytes of a msgpack string."""
 
 _LIST: Final = 1
 _DICT: Final = 2
@@ -70,7 +73,7 @@ def encode(value: PlainValue) -> bytes:
         InvalidValue: the value, or one within it, is of a type that is not plain, NaN, an integer beyond 64 bits,
             text that is not valid Unicode, nested deeper than 28, or larger than 3 MiB.
     """
-    is_easy = type(value) is str and value.isascii()  # by far the most frequent, and it can't fail
+    is_easy = type(value) is str and value.isascii()  # the most common case, and it cannot fail
     data = pack_scalar(value) if is_easy else _encode(value, 0)
     if len(data) > VALUE_SIZE_BYTES_MAX:
         raise InvalidValue(f"value of {len(data)} bytes exceeds {VALUE_SIZE_BYTES_MAX}; split it over several keys")
@@ -78,7 +81,7 @@ def encode(value: PlainValue) -> bytes:
 
 
 def encode_all(items: Sequence[PlainValue]) -> list[bytes]:
-    """The canonical bytes of many plain values; scalars take the time of C.
+    """Returns the canonical bytes of many plain values, with a fast path if all are scalars.
 
     Raises:
         InvalidValue: as `encode`.
@@ -91,7 +94,7 @@ def encode_all(items: Sequence[PlainValue]) -> list[bytes]:
 
 
 def decode(data: bytes) -> PlainValue:
-    """The plain value of canonical bytes, fresh at each call.
+    """Decodes canonical bytes into a newly created plain value.
 
     Raises:
         CodecError: the bytes are not one value.
@@ -105,7 +108,7 @@ def decode(data: bytes) -> PlainValue:
 
 
 def items_of(canonical: bytes, count: int) -> list[Scalar]:
-    """The items of a list of so many scalars, from its canonical bytes; nothing for any other value."""
+    """Returns the items of an encoded list of `count` scalars, or an empty list if the value is not a list."""
     start = _EXT_HEADS.get(canonical[0])
     if start is None or canonical[start - 1] != _LIST:
         return []
@@ -113,7 +116,7 @@ def items_of(canonical: bytes, count: int) -> list[Scalar]:
 
 
 def first_items_of(canonical: bytes, count: int) -> list[Scalar]:
-    """The first items of a list, from its canonical bytes; nothing for any other value. A long one takes no longer."""
+    """Returns the first `count` items of an encoded list without decoding the rest, or [] if it is not a list."""
     start = _EXT_HEADS.get(canonical[0])
     return [] if start is None or canonical[start - 1] != _LIST else unpack_first(canonical[start:], count)
 
@@ -132,7 +135,7 @@ def canonical(item: Scalar) -> bytes:
     """The canonical bytes of an item that came out of the flat decoder.
 
     Raises:
-        CodecError: the item is no value, or a container that is malformed, too deep or too large.
+        CodecError: the item is not a plain value, or is a container that is malformed, too deep or too large.
     """
     if type(item) is str or type(item) is int:
         data = pack_scalar(item)
@@ -148,7 +151,7 @@ def canonical(item: Scalar) -> bytes:
 
 
 def canonical_all(items: Sequence[Scalar]) -> list[bytes]:
-    """The canonical bytes of many items, in time of C for scalars.
+    """Returns the canonical bytes of many items, with a fast path if all are scalars.
 
     Raises:
         CodecError: as `canonical`.
@@ -165,10 +168,10 @@ def plain(item: Scalar, depth: int = 0) -> PlainValue:
 
     Args:
         item: a scalar, or an ext item that holds a container.
-        depth: containers around this item.
+        depth: number of containers that enclose this item.
 
     Raises:
-        CodecError: the item is no plain value, or nested deeper than 28.
+        CodecError: the item is not a plain value, or is nested deeper than 28.
     """
     if type(item) in _PLAIN_SCALARS:
         if (isinstance(item, int) and item > INTEGER_MAX) or (isinstance(item, float) and math.isnan(item)):
@@ -214,14 +217,14 @@ def are_scalars(items: Sequence[object]) -> bool:
 
 
 def _without_signed_zeros(items: Sequence[T]) -> Sequence[T]:
-    """Scalars, with 0.0 in place of -0.0."""
+    """Returns the scalars with -0.0 replaced by 0.0."""
     if float not in set(map(type, items)):
         return items
     return [cast("T", item + 0.0) if isinstance(item, float) else item for item in items]
 
 
 def _plain_all(items: list[Scalar], depth: int) -> list[PlainValue]:
-    if len(items) < _FEW:  # the C functions take longer to begin than a few items do
+    if len(items) < _FEW:  # for a few items, the bulk check costs more than it saves
         return [
             item if type(item) is str or (type(item) is int and item <= INTEGER_MAX) else plain(item, depth)
             for item in items

@@ -10,26 +10,26 @@ from crdtmesh.crdts.core.gil_yield import pause
 from crdtmesh.crdts.core.scalars import pack_flat, pack_header, pack_scalar
 
 FORMAT: Final = 2
-"""First item of each message. Another number is refused, since its meaning can't be guessed."""
+"""The format number, which is the first item of each message. Readers reject any other number."""
 
 ONE_DOT: Final = -1
-"""In place of a context's number of replicas: the context is one dot."""
+"""Written instead of a context's number of replicas if the context is a single dot."""
 
 _SMALL: Final = tuple(pack_scalar(n) for n in range(128))
-"""Packed small integers, which most counts and ranks are: a look-up takes a fifth of the time of packing."""
+"""Pre-packed small integers. Most counts and ranks are small, and a lookup is five times faster than packing."""
 
 _ONE_DOT_OF_FIRST: Final = pack_flat((ONE_DOT, 0))
-"""How the context of one dot of a message's first replica begins."""
+"""The encoded prefix of a single-dot context whose dot belongs to the message's first replica."""
 
 _SHORT_HEADS: Final = tuple(pack_header(count) + _SMALL[FORMAT] for count in range(16))
-"""The first byte of a message of so few items."""
+"""The array header and format number of a message with fewer than 16 items, indexed by the number of items."""
 
 _JOINED_MAX: Final = 4_096
-"""Pieces that are joined in one call: those of a long map would keep other threads waiting for 50 ms."""
+"""Maximum number of pieces joined in one call. Joining a large map at once would hold the GIL for 50 ms."""
 
 
 class Writer:
-    """Writes one message. Replica ids are collected on the way and put in front by `finish`.
+    """Writes one message. It collects the replica ids that are used, and `finish` puts them in the header.
 
     Args:
         table: the table of all dots that will be written.
@@ -39,11 +39,11 @@ class Writer:
 
     def __init__(self, table: ReplicaTable) -> None:
         self._table = table
-        # Packed scalars; `_more` is how many there are beyond one for each piece.
+        # Packed scalars. A piece may hold several, so the number of scalars is `len(_pieces) + _more`.
         self._pieces: list[bytes] = []
         self._more = 0
         self._replicas: dict[int, int] = {}
-        # The context written last: its intervals, and what to add to a dot of each for its rank.
+        # The intervals of the most recently written context, and the offset from dot to rank for each interval.
         self._bounds: list[Dot] = []
         self._shifts: list[int] = []
 
@@ -52,7 +52,7 @@ class Writer:
         self._pieces.append(_SMALL[number] if 0 <= number < 128 else pack_scalar(number))
 
     def integers(self, numbers: Sequence[int]) -> None:
-        """Write integers of at most 64 bits, at a fraction of the time that one by one would take."""
+        """Writes integers of at most 64 bits. This is much faster than calling `integer` for each."""
         self._pieces.append(pack_flat(numbers))
         self._more += len(numbers) - 1
 
@@ -79,11 +79,11 @@ class Writer:
             self._more += len(items) - 1
 
     def replica(self, replica: int) -> None:
-        """Write an interned replica, as its place among the ids of the message."""
+        """Writes an interned replica as its index in the message's list of replica ids."""
         self.integer(self.place(replica))
 
     def place(self, replica: int) -> int:
-        """The place of an interned replica among the ids of the message, as `integers` takes it."""
+        """Returns a replica's index in the message's list of replica ids, and adds the replica if it is new."""
         return self._replicas.setdefault(replica, len(self._replicas))
 
     def context(self, context: CausalContext) -> None:
@@ -100,7 +100,7 @@ class Writer:
             )
             self._more += 1
         elif len(bounds) == 4 and bounds[0] >> DOT_BITS == bounds[2] >> DOT_BITS:
-            first, stop, second, end = bounds  # what `_intervals` does, unrolled: most writes supersede one dot
+            first, stop, second, end = bounds  # `_intervals`, unrolled: most writes supersede one dot
             place = self.place(first >> DOT_BITS)
             self._shifts = [-first, stop - first - second]
             self.integers((1, place, 1, (first & N_MAX) - 1, stop - first - 1, second - stop - 1, end - second - 1))
@@ -116,7 +116,7 @@ class Writer:
         rank = 0
         for replica in replicas:
             bounds = context.bounds_of(replica)
-            if len(bounds) == 2:  # what `_intervals` does, unrolled: most replicas have one
+            if len(bounds) == 2:  # `_intervals`, unrolled: most replicas have one interval
                 first, stop = bounds
                 numbers += (self.place(replica), 0, (first & N_MAX) - 1, stop - first - 1)
                 shifts[first] = rank - first
@@ -129,7 +129,10 @@ class Writer:
         self.integers(numbers)
 
     def _intervals(self, bounds: list[Dot], rank: int) -> list[int]:
-        """Place, number of intervals less one, and each interval of a replica; ranks begin with the one given."""
+        """Returns the integers that encode one replica's intervals, whose first dot has rank `rank`.
+
+        They are the replica's index, the number of intervals minus one, and the gap and length of each interval.
+        """
         base = bounds[0] >> DOT_BITS << DOT_BITS
         numbers = [self.place(base >> DOT_BITS), (len(bounds) >> 1) - 1]
         shifts = self._shifts = []
@@ -147,7 +150,7 @@ class Writer:
         """The rank of a dot in the context written last: the canonical order of dots.
 
         Raises:
-            ValueError: the dot is not in that context; a store was paired with a context that does not speak for it.
+            ValueError: the dot is not in that context, so the store was written with the wrong context.
         """
         at = bisect_right(self._bounds, dot)
         if not at & 1:
@@ -155,7 +158,7 @@ class Writer:
         return dot + self._shifts[at >> 1]
 
     def ranks(self, dots: Sequence[Dot]) -> list[int]:
-        """The ranks of many dots; those of one interval take the time of C."""
+        """Returns the ranks of many dots, with a fast path if all are in one interval."""
         at = bisect_right(self._bounds, min(dots)) if dots else 0
         if not at & 1 or max(dots) >= self._bounds[at]:
             return [self.rank(dot) for dot in dots]
@@ -171,7 +174,7 @@ class Writer:
         self.integer(self.rank(dot))
 
     def dots(self, dots: int | frozenset[Dot]) -> None:
-        """Write a dot set that is not empty: one dot as its rank, several as minus their number and their ranks."""
+        """Writes a non-empty dot set: a single dot as its rank, or several dots as their negated count and ranks."""
         if type(dots) is int:
             self.integer(self.rank(dots))
             return
@@ -180,7 +183,7 @@ class Writer:
         self.integers(sorted(map(self.rank, dots)))
 
     def dot_sets(self, dot_sets: Sequence[int | frozenset[Dot]]) -> None:
-        """Write many dot sets: a column of what `dots` begins with, then the ranks of those with several."""
+        """Writes each dot set's rank or negated count, followed by the ranks of the sets with several dots."""
         rank = self.rank
         dots = [each for each in dot_sets if isinstance(each, int)]
         if len(self._shifts) == 1 and len(dots) == len(dot_sets):
@@ -195,7 +198,7 @@ class Writer:
                 self.integers(sorted(map(rank, each)))
 
     def value_and_dots(self, canonical: bytes, dots: int | frozenset[Dot]) -> None:
-        """Write a column of one value and one of its dots, with their length: what most deltas of sets hold."""
+        """Writes the count 1, one value and its dot set. This is a fast path for the most common delta of a set."""
         self._pieces += (_SMALL[1], canonical)
         bounds = self._bounds
         if len(bounds) == 2 and type(dots) is int and bounds[0] <= dots < bounds[1]:
@@ -210,7 +213,7 @@ class Writer:
         return self._table
 
     def finish(self) -> bytes:
-        """The message."""
+        """Returns the complete message."""
         pieces = self._pieces
         count = len(pieces) + self._more + 2
         head = _SHORT_HEADS[count] if count < 16 else pack_header(count) + _SMALL[FORMAT]
@@ -220,7 +223,7 @@ class Writer:
 
 
 def _joined(pieces: list[bytes]) -> list[bytes]:
-    """The same bytes in few pieces."""
+    """Concatenates the pieces in batches, and lets other threads run between batches."""
     few = []
     for at in range(0, len(pieces), _JOINED_MAX):
         pause()

@@ -51,17 +51,22 @@ from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperati
 
 Transfers = tuple[tuple[bytes, int], ...]
 Sums = tuple[bytes, int, int, Transfers]
-"""(replica id, created, spent, transfers); each sum only grows."""
+"""One replica's totals: (replica id, created, spent, transfers). Each total only grows."""
 
 BoundedStore = dict[Dot, Sums]
 
 SUM_MAX: Final = (1 << 47) - 1
-"""Greatest sum of one replica: those of all 65,535 replicas of a table still add up to less than 2**63, so that what
-the counter reads as is an integer of 64 bits."""
+"""Maximum total of one replica.
+
+The totals of all 65,535 replicas of a table then add up to less than 2**63, so the counter's value fits in 64 bits.
+"""
 
 RECEIVERS_MAX: Final = 1_024
-"""Most receivers of one replica's transfers: 25 bytes each keep an entry under 26 KiB, a tenth of a frame; a replica id
-lasts one run, and handing rights to a thousand others within a run is a loop that went wrong."""
+"""Maximum number of receivers of one replica's transfers.
+
+At 25 bytes each, a replica's totals stay under 26 KiB, a tenth of a frame. A replica id lasts for one run of a node, so
+transfers to a thousand receivers indicate a runaway loop.
+"""
 
 
 class BoundedCounter(DotFunType[Sums]):
@@ -123,9 +128,9 @@ class BoundedCounter(DotFunType[Sums]):
     In both cases the count can fall below zero, and then reads 0, by at most the amount that was spent twice. `rights`
     shows a debt as a negative number.
 
-    **Removal.** There is no reset, and a mesh refuses to delete the entry. With the library, remove the key only of a
-    counter that nobody uses: a decrement concurrent with the removal survives with its replica's whole earlier sums,
-    and its holder may have to repay rights that came from a removed replica before it can spend again.
+    **Removal.** There is no reset, and a mesh refuses to delete the entry. With the library, remove the key only if
+    nobody uses the counter. A decrement concurrent with the removal survives with its replica's whole earlier sums, and
+    its holder may have to repay rights that came from a removed replica before it can spend again.
     """
 
     name: ClassVar[str] = "BoundedCounter"
@@ -163,7 +168,7 @@ class BoundedCounter(DotFunType[Sums]):
         return written(mutation, (own_id, created, spent, transfers), own)
 
     def _rank(self, store: BoundedStore, own_id: bytes, gone: bytes) -> int:
-        """The amount to write for a claim, so that it beats all claims known here; 0 if the claim was made before."""
+        """Returns a rank that makes a new claim win over all known claims, or 0 if this replica is already the heir."""
         claims = _Claims(slots(store).values())
         if claims.holder(gone) == own_id:
             return 0
@@ -196,10 +201,10 @@ class BoundedCounter(DotFunType[Sums]):
         )
 
     def rights(self, store: BoundedStore) -> dict[bytes, int]:
-        """Replica id to the rights that it holds as far as this store knows, in the order of ids.
+        """Maps each replica id to the rights that it holds according to this store, sorted by id.
 
-        Less than zero only where acts that a decrement relied on are missing from the store, or where rights were
-        reclaimed that somebody else went on spending.
+        An amount is negative only if the store lacks operations that a decrement relied on, or if a replica continued
+        to spend rights that were reclaimed.
         """
         rows = slots(store).values()
         claims = _Claims(rows)
@@ -215,7 +220,7 @@ class BoundedCounter(DotFunType[Sums]):
         return dict(sorted(rights.items()))
 
     def value(self, store: BoundedStore) -> dict[str, PlainValue]:
-        """The count, and who holds how much of it; see the module."""
+        """Returns the count and the rights of each replica."""
         rights = self.rights(store)
         return {
             "rights": {replica_id.hex(): held for replica_id, held in rights.items() if held},
@@ -248,7 +253,7 @@ class BoundedCounter(DotFunType[Sums]):
 class _Claims:
     """The heirs of reclaimed replicas, according to the rows of a store.
 
-    Complexity: O(transfers) to make; none of it is kept between operations.
+    Complexity: O(transfers) to build. It is rebuilt for each operation.
     """
 
     __slots__ = ("_claimed", "_heirs", "_ranks")
@@ -269,14 +274,15 @@ class _Claims:
             self._shorten(gone)
 
     def _shorten(self, gone: bytes) -> None:
-        """Lets a gone replica, and all on the way, point at the end of their line of heirs."""
+        """Points every replica in the chain of heirs from `gone` at the last heir (path compression)."""
         line = {gone: None}
         last = gone
         while (heir := self._heirs.get(last)) is not None and heir not in line:
             line[heir] = None
             last = heir
         if heir is not None:
-            # They took each other for gone. One of the circle keeps all, the same one wherever the line began.
+            # The replicas reclaimed each other's rights in a cycle. The smallest id in the cycle gets all rights, so
+            # the result does not depend on where the chain started.
             circle = list(line)
             last = min(circle[circle.index(heir) :])
             del self._heirs[last]
@@ -285,11 +291,11 @@ class _Claims:
                 self._heirs[each] = last
 
     def is_claim(self, receiver: bytes) -> bool:
-        """Whether a receiver of transfers is no replica but the sign of a claim."""
+        """Returns whether a transfer's receiver is the pseudo id of a claim instead of a real replica."""
         return receiver in self._claimed
 
     def holder(self, replica_id: bytes) -> bytes:
-        """The replica that may spend the rights of this one: itself unless they were reclaimed."""
+        """Returns the replica that may spend this replica's rights: its heir if it has one, otherwise itself."""
         return self._heirs.get(replica_id, replica_id)
 
     def rank(self, gone: bytes) -> int:
@@ -298,7 +304,7 @@ class _Claims:
 
 
 def _claim_on(gone: bytes) -> bytes:
-    """The receiver that says that the rights of a replica were taken over; the amount is the rank of the claim."""
+    """Returns the pseudo id that encodes a claim on `gone`. The amount transferred to it is the claim's rank."""
     return hashlib.blake2b(gone, digest_size=REPLICA_ID_BYTES, person=b"reclaim").digest()
 
 
@@ -329,7 +335,7 @@ def _amount(operation: Operation) -> int:
 
 
 def _other(operation: Operation, own_id: bytes) -> bytes:
-    """The replica that an operation names first."""
+    """Parses and validates the replica id in an operation's first argument."""
     text = operation.arguments[0]
     try:
         other = bytes.fromhex(text) if isinstance(text, str) else b""

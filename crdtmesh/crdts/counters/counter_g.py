@@ -41,8 +41,9 @@ class GCounter(DotFunType[int]):
 
     Reads as an integer, the sum over all replicas. Increments never conflict. An increment concurrent with a `reset`
     survives with its replica's whole earlier count; if only the concurrent update should survive, use `ExactCounter`. A
-    negative amount or a float is refused: `PNCounter` goes down, and floats don't add up to the same in every order.
-    What one replica adds must stay below 2^63. Removing the key does what `reset` does.
+    negative amount or a float is rejected; use `PNCounter` to decrement. Floats are not supported because their sum
+    depends on the order of addition. The total of each replica must stay below 2^63. Removing the key does what `reset`
+    does.
     """
 
     name: ClassVar[str] = "GCounter"

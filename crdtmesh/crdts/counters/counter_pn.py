@@ -49,8 +49,8 @@ class PNCounter:
     Reads as an integer, the sum over all replicas. Updates never conflict. An update concurrent with a `reset` survives
     with its replica's whole earlier count, as drawn; if only the concurrent update should survive, use `ExactCounter`.
     There is no lower bound: concurrent decrements may take it below zero. To prevent that, use `BoundedCounter`. A
-    negative amount or a float is refused. What one replica adds, and what it subtracts, must stay below 2^63. Removing
-    the key does what `reset` does.
+    negative amount or a float is refused. Each replica's total increments and total decrements must stay below 2^63.
+    Removing the key does what `reset` does.
     """
 
     name: Final = "PNCounter"
@@ -61,7 +61,7 @@ class PNCounter:
     }
 
     def bottom(self) -> CounterStore:
-        """A counter that nobody has changed; it reads 0."""
+        """Returns a new counter with the value 0."""
         return {}
 
     def is_bottom(self, store: CounterStore) -> bool:
@@ -77,7 +77,7 @@ class PNCounter:
         return store.copy()
 
     def restrict(self, store: CounterStore, keep: Callable[[Dot], bool]) -> CounterStore:
-        """The entries whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return {dot: pair for dot, pair in store.items() if keep(dot)}
 
     def join(
@@ -90,7 +90,7 @@ class PNCounter:
     def absorb(
         self, store: CounterStore, context: CausalContext, delta: Delta[CounterStore]
     ) -> tuple[CounterStore, Touched]:
-        """The join in place; O(replicas of the store or dots of the delta, whichever are fewer)."""
+        """Joins a delta in place, in O(min(replicas in the store, dots in the delta))."""
         return store, WHOLE if absorb_dot_fun(store, context, delta.store, delta.context) else ()
 
     def mutate(self, store: CounterStore, operation: Operation, mutation: Mutation) -> Delta[CounterStore] | None:
@@ -117,14 +117,14 @@ class PNCounter:
         return Delta({dot: (added, subtracted)}, CausalContext.of_write(mutation.table, dot, own))
 
     def stamp(self, store: CounterStore) -> Stamp | None:
-        """None: this type has no stamps."""
+        """Returns None, because this type has no stamps."""
         return None
 
     def value(self, store: CounterStore) -> int:
-        """The count.
+        """Returns the count.
 
-        A replica's newer pair includes its older ones, so where lost deltas left several of them live, the newest
-        counts.
+        If lost deltas left several pairs of one replica live, only the newest is used, because it includes the older
+        pairs.
         """
         newest: dict[int, Dot] = {}
         for dot in store:
@@ -135,7 +135,7 @@ class PNCounter:
 
     def encode(self, store: CounterStore, writer: Writer) -> None:
         """Write the size, then dot, added, subtracted for each entry."""
-        if len(store) == 1:  # most counters under the keys of a map
+        if len(store) == 1:  # the common case for counters in a map
             [(dot, (added, subtracted))] = store.items()
             writer.integers((1, writer.rank(dot), added, subtracted))
             return
@@ -146,7 +146,7 @@ class PNCounter:
         writer.integers(numbers)
 
     def decode(self, reader: Reader) -> CounterStore:
-        """Read entries; a pair of zeros is refused, since no operation writes one."""
+        """Reads a store. Rejects a pair of zeros, because no operation writes one."""
 
         def read_pair(_dot: Dot) -> tuple[int, int]:
             pair = reader.integer(), reader.integer()

@@ -36,12 +36,12 @@ class DWFlag(DotFunType[bool]):
 
     - `enable()`: turns it on, and cancels the disables that it has seen
     - `disable()`: turns it off, and wins over concurrent enables, even if it was already off
-    - `reset()`: forgets what it has seen, and turns nothing off
+    - `reset()`: removes the operations that it has seen, but does not override concurrent enables
 
     Reads as true or false; false at first. It is on if there is a current enable and no current disable. An operation
-    replaces what it has seen, so a later enable turns it on again, and of concurrent ones the disable wins. An enable
-    concurrent with a `reset` survives. A flag that is off keeps a dot until it is enabled or reset. Removing the key
-    does what `reset` does.
+    replaces the operations that it has seen, so a later enable turns the flag on again. An enable concurrent with a
+    `reset` survives. A flag that is off keeps a dot until it is enabled or reset. Removing the key does what `reset`
+    does.
     """
 
     name: ClassVar[str] = "DWFlag"

@@ -34,7 +34,7 @@ class EWFlag(DotFunType[bool]):
     ```
 
     - `enable()`: turns it on; this wins over concurrent disables, even if it was already on
-    - `disable()`: turns it off as far as it has seen; no effect if it is off
+    - `disable()`: cancels the enables that it has seen; no effect if the flag is off
 
     Reads as true or false; false at first. It is on if and only if some enable happened that no disable has seen.
     Nothing is kept after a disable. Removing the key is a disable. If a disable should win, use `DWFlag`.
@@ -52,7 +52,7 @@ class EWFlag(DotFunType[bool]):
         return bool(store)
 
     def _write_payload(self, writer: Writer, payload: bool) -> None:
-        """Nothing: the dot says it all."""
+        """Writes nothing, because the presence of the dot is the only information."""
 
     def _read_payload(self, reader: Reader, dot: Dot) -> bool:
         return True

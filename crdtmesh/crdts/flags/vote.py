@@ -34,12 +34,12 @@ VoteStore = dict[Dot, bool]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tally:
-    """The ballots of given members.
+    """The vote counts among a given set of members.
 
     Attributes:
-        members: how many may vote.
-        votes_for: how many of them hold a yes.
-        votes_against: how many of them hold a no; the rest have not voted.
+        members: number of members.
+        votes_for: number of members that voted yes.
+        votes_against: number of members that voted no. The remaining members have not voted.
     """
 
     members: int
@@ -53,7 +53,7 @@ class Tally:
 
     @property
     def is_majority(self) -> bool:
-        """Whether more than half of the members say yes, those counted that have not voted."""
+        """Whether more than half of all members, including those that have not voted, say yes."""
         return 2 * self.votes_for > self.members
 
     @property
@@ -71,15 +71,15 @@ class Vote(DotFunType[bool]):
     C   vote(True), vote(False) ───┘
     ```
 
-    - `vote(yes)`: casts this replica's ballot in place of its last one; the same again has no effect
-    - `withdraw()`: takes it back
-    - `reset()`: takes back all ballots it has seen; a ballot cast or changed concurrently survives
+    - `vote(yes)`: casts this replica's ballot and replaces its previous ballot; repeating a ballot has no effect
+    - `withdraw()`: removes this replica's ballot
+    - `reset()`: removes all ballots that it has seen; a ballot cast or changed concurrently survives
 
-    Reads as the tally of all ballots, those of nodes that left included, because the members of the cluster are no
-    part of the state. In Python, `VOTE.tally(store, table, members)` counts the members you name, by the replica id
-    of each one's last start, and answers `is_any`, `is_majority` and `is_unanimous`. Two nodes can answer differently
-    while they see different members. A restarted node has a new replica id: it has not voted until it votes again.
-    Removing the key does what `reset` does.
+    Reads as the tally of all ballots. This includes nodes that have left, because cluster membership is not part of the
+    state. In Python, `VOTE.tally(store, table, members)` counts only the ballots of the given current replica ids, and
+    its result has `is_any`, `is_majority` and `is_unanimous`. Two nodes can get different results while they see
+    different members. A restarted node has a new replica id: it has not voted until it votes again. Removing the key
+    does what `reset` does.
     """
 
     name: ClassVar[str] = "Vote"
@@ -98,17 +98,17 @@ class Vote(DotFunType[bool]):
         return written(mutation, ballot, own)
 
     def value(self, store: VoteStore) -> dict[str, PlainValue]:
-        """How many replicas hold a yes and how many a no, members or not."""
+        """Returns the numbers of yes and no ballots of all replicas, including former members."""
         ballots = list(slots(store).values())
         return {"against": ballots.count(False), "for": ballots.count(True)}
 
     def tally(self, store: VoteStore, table: ReplicaTable, members: Iterable[bytes]) -> Tally:
-        """The ballots of the members.
+        """Counts the ballots of the given members.
 
         Args:
             store: the ballots.
             table: the table of the store's dots.
-            members: the replica id that each member has since its last start.
+            members: the current replica id of each member.
         """
         ballots = slots(store)
         replica_ids = set(members)

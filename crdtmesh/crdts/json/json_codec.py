@@ -28,19 +28,27 @@ from crdtmesh.crdts.json.positions import first_digit, require_position
 T = TypeVar("T")
 
 STEPS_MAX: Final = 16
-"""Longest path of a fact. With the root and an empty container at the end a document reads as at most 17 containers
-within each other, so that it fits into the outermost 28 levels of a value even four maps deep (`map_or`)."""
+"""Maximum number of steps in a path.
+
+With the root and an empty container at the end, a document has at most 17 nested containers. It therefore fits within
+the 28 levels of a value, even inside four nested maps (`map_or`).
+"""
 
 KEY_BYTES_MAX: Final = 4096
-"""Longest key in canonical bytes. 16 of them, or of positions, leave a part of one dot within a 256 KiB frame."""
+"""Maximum size of a key in canonical bytes. A fact with 16 such keys or positions still fits in a 256 KiB frame."""
 
 POSITIONS_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Most bytes of positions in a message. What they share is written once, so a short message could ask for a thousand
-times its size; the 350,000 elements of an entry of 4 MiB may still have 190 bytes each."""
+"""Maximum total size of the decoded positions in a message.
+
+Shared prefixes are written once, so without a limit a small message could expand to a thousand times its size. The
+limit allows 190 bytes for each of the 350,000 elements that fit in a 4 MiB entry.
+"""
 
 _WRITES: Final = 0b11
-"""In the header: how many writes there are. 0: none; 1: one; 2: several, and their number follows; 3: one, whose dot
-is the one that made the element."""
+"""Mask of the header bits that give the number of scalar writes.
+
+0: none. 1: one. 2: several, and their count follows. 3: one, whose dot is the dot that created the element.
+"""
 _ONE: Final = 1
 _SEVERAL: Final = 2
 _MAKER: Final = 3
@@ -52,17 +60,20 @@ _PLACES: Final = 64
 _HEADER_MAX: Final = 127
 
 _ROW: Final = 256
-"""So many places at most are written together; a changed one among them has them written one by one."""
+"""Maximum number of locations that are encoded as one batch.
+
+If a batch contains a container or an edited list element, its locations are written one by one.
+"""
 
 _ONE_PACKED: Final = pack_scalar(_ONE)
 _MAKER_PACKED: Final = pack_scalar(_MAKER)
 
 
 def require_key(key: str) -> None:
-    """Refuse a key that is too long.
+    """Checks that a key is valid and not too long.
 
     Raises:
-        InvalidValue: it is longer than `KEY_BYTES_MAX`, or no valid Unicode.
+        InvalidValue: the key is longer than `KEY_BYTES_MAX`, or is not valid Unicode.
     """
     size = len(values.encode(key))
     if size > KEY_BYTES_MAX:
@@ -70,12 +81,12 @@ def require_key(key: str) -> None:
 
 
 def write_facts(facts: Facts, writer: Writer) -> None:
-    """Write a document, after its context."""
+    """Writes a document. Its context must have been written first."""
     _Encoder(writer).place(facts.root, None, b"")
 
 
 def read_facts(reader: Reader) -> Facts:
-    """Read a document, after its context.
+    """Reads a document. Its context must have been read first.
 
     Raises:
         CodecError: the items are not a canonical document.
@@ -91,12 +102,12 @@ class _Encoder:
         self._time = 0
 
     def place(self, node: Node | Leaf, uid: Uid | None, before: bytes) -> None:
-        """Write one place and all below.
+        """Writes one location and everything below it.
 
         Args:
-            node: the place.
-            uid: the element that it is, if it is one.
-            before: position of the element before it in the order of identities.
+            node: the location.
+            uid: its identity if it is a list element, otherwise None.
+            before: position of the previous element, in the order of identities.
         """
         writer = self._writer
         if isinstance(node, tuple):
@@ -132,7 +143,7 @@ class _Encoder:
                 writer.binary(node.facts[dot].data)
 
     def _leaf(self, dot: Dot, fact: Fact, uid: Uid | None, before: bytes) -> None:
-        """What `place` writes of a place with one fact."""
+        """Fast path of `place` for a location with a single fact."""
         writer = self._writer
         is_maker = uid is not None and uid.dot == dot
         if fact.kind is Kind.REGISTER:
@@ -147,7 +158,7 @@ class _Encoder:
             writer.dots(dot)
 
     def _keys(self, keys: Mapping[str, Node | Leaf]) -> None:
-        """Write the keys of an object, scalars in a row together."""
+        """Writes the keys of an object with their values. Consecutive scalars are encoded in batches."""
         self._writer.integer(len(keys))
         names = list(keys)
         ordered = sorted(zip(values.encode_all(names), names, strict=True))
@@ -164,7 +175,7 @@ class _Encoder:
                 self.place(keys[key], None, b"")
 
     def _elements(self, elements: Mapping[Uid, Node | Leaf]) -> None:
-        """Write the elements of a list, together those in a row that are scalars and were not changed."""
+        """Writes the elements of a list. Consecutive scalars that were never edited are encoded in batches."""
         self._writer.integer(len(elements))
         ordered = sorted(elements)
         before = b""
@@ -181,16 +192,16 @@ class _Encoder:
             before = row[-1].position
 
     def _made(self, positions: list[bytes], leaves: list[Leaf], before: bytes) -> None:
-        """Write scalars as they were made: for each the header, its position, and what `_write` writes."""
+        """Writes a batch of list scalars that were never edited: for each, the header, the position and the write."""
         shared = list(map(_shared, [before, *positions], positions))
         rests = [position[length:] for position, length in zip(positions, shared, strict=True)]
-        columns = zip(  # one has no end
+        columns = zip(  # not strict, because `repeat` is infinite
             repeat(_MAKER_PACKED), map(pack_scalar, shared), map(pack_scalar, rests), *self._written(leaves)
         )
         self._writer.packed(list(chain.from_iterable(columns)))
 
     def _written(self, leaves: Sequence[Leaf]) -> tuple[Iterator[bytes], Iterator[bytes], list[bytes]]:
-        """What `_write` writes of scalars in a row, as columns: ranks, differences of times, and contents."""
+        """Batch version of `_write`. Returns the packed ranks, time differences and values as three columns."""
         ranks = self._writer.ranks([dot for dot, _ in leaves])
         times = [fact[2] for _, fact in leaves]
         differences = map(sub, times, [self._time, *times])
@@ -225,7 +236,8 @@ class _Decoder:
         self._reader = reader
         self._time = 0
         self._room = POSITIONS_BYTES_MAX
-        # The run of the position read last: the elements of a list are mostly in one.
+        # The run (see `positions`) of the previous position. Most elements of a list share a run, so it is parsed only
+        # once.
         self._run = b""
         self.facts: dict[Dot, Fact] = {}
 
@@ -301,7 +313,7 @@ class _Decoder:
         require_ascending(names)
 
     def _keyed(self, path: Path, limit: int) -> list[bytes]:
-        """Read scalars under keys that follow each other; their names."""
+        """Reads a batch of consecutive keys with scalar values and returns the keys, or [] if no batch follows."""
         if len(path) >= STEPS_MAX:
             return []
         keys, _, ranks, times, data = self._reader.alike(5, 1, _ONE, min(limit, _ROW))
@@ -316,7 +328,7 @@ class _Decoder:
         return names
 
     def _scalars(self, paths: list[Path], dots: list[Dot], times: list[Any], data: list[Any]) -> None:
-        """What `_scalar` reads, of many in a row."""
+        """Batch version of `_scalar`: validates the columns and records a fact for each path."""
         if set(map(type, times)) != {int} or not values.are_scalars(data):
             raise CodecError("expected columns of times and scalars")
         reached = list(accumulate(times, initial=self._time))
@@ -361,7 +373,7 @@ class _Decoder:
             raise CodecError("expected the elements of a list in ascending order, each once")
 
     def _made(self, path: Path, before: bytes, limit: int) -> list[Uid]:
-        """Read scalars that follow each other in a list, as they were made."""
+        """Reads a batch of list scalars that were never edited. Returns their identities, or [] if no batch follows."""
         if len(path) >= STEPS_MAX:
             return []
         reader = self._reader
@@ -371,10 +383,10 @@ class _Decoder:
         if set(map(type, shared)) != {int} or set(map(type, rests)) != {bytes}:
             raise CodecError("expected columns of positions")
         positions: list[bytes] = []
-        size = least = 0  # of the position before, and where its first digit is
+        size = least = 0  # length of the previous position, and the offset of its number
         for length, rest in zip(shared, rests, strict=True):
             if 0 < least < length < size == length + len(rest) and rest[-1] == before[-1] and rest[0] != before[length]:
-                before = before[:length] + rest  # the next number of the run, with as many digits
+                before = before[:length] + rest  # fast path: same run, and a number of the same length
             else:
                 before = self._position(before, length, rest)
                 size, least = len(before), first_digit(before, self._run)
@@ -391,7 +403,7 @@ class _Decoder:
         return uids
 
     def _position(self, before: bytes, shared: int, rest: bytes) -> bytes:
-        """Read a position, which begins like the one before it."""
+        """Builds and validates a position: the first `shared` bytes of the previous position, then `rest`."""
         if not 0 <= shared <= len(before) or (shared < len(before) and rest and rest[0] == before[shared]):
             raise CodecError("a position shares more with the one before than it says, or than there is")
         position = before[:shared] + rest
@@ -433,11 +445,11 @@ class _Decoder:
 
 
 _CONTAINERS: Final = frozenset((*range(0xC7, 0xCA), *range(0xD4, 0xD9)))
-"""First bytes of msgpack ext items, which lists and dicts are in canonical bytes."""
+"""The possible first bytes of a msgpack ext item, which is how lists and dicts are encoded."""
 
 
 def _scalars_of(places: Sequence[Node | Leaf]) -> list[Leaf] | None:
-    """Places that all hold one scalar and nothing else; None if one doesn't."""
+    """Returns the locations as leaves if each holds exactly one scalar, otherwise None."""
     leaves = [place for place in places if isinstance(place, tuple) and place[1][1] is Kind.REGISTER]
     return leaves if len(leaves) == len(places) else None
 
@@ -450,7 +462,7 @@ def _write_dots(writer: Writer, dots: list[Dot]) -> None:
 
 def _shared(before: bytes, position: bytes) -> int:
     """How many leading bytes two positions share."""
-    if before[:-2] == position[:-2]:  # most elements follow each other in one run, and differ in the last digit
+    if before[:-2] == position[:-2]:  # fast path: neighbours in a run usually differ only in the last digit
         length = len(position) - 2
         if before[length : length + 1] != position[length : length + 1]:
             return length

@@ -60,18 +60,18 @@ class JsonDocument:
 
     B changed the element that A moved: it has the new content at the new place.
 
-    - `set(path, value)`: puts a value there, in place of all that is there; makes the objects on the way; the path
+    - `set(path, value)`: replaces everything at the path with the value, and creates missing parent objects; the path
       `[]` takes a dict and replaces the document
-    - `update(path, fields)`: sets several keys of an object in one event, and leaves its others
-    - `insert(path, index, value)`: puts an element into the list at the path; -1 is the end; makes the list where
-      nothing is
-    - `extend(path, items)`: puts elements at the end of a list
-    - `move(path, index, to)`: takes an element elsewhere in its list; it stays the same element
+    - `update(path, fields)`: sets several keys of an object atomically, and leaves its other keys unchanged
+    - `insert(path, index, value)`: inserts an element into the list at the path; index -1 appends; creates the list if
+      nothing is there
+    - `extend(path, items)`: appends elements to a list
+    - `move(path, index, to)`: moves an element within its list; the element keeps its identity
     - `delete(path)`: removes a key or an element
     - `clear()`: empties the document
 
     A path is a list of keys and indices, such as `["order", "lines", 0, "n"]`, at most 16 steps long; keys have at
-    most 4 KiB. It reads as a dict, with lists as lists. An empty document is no entry.
+    most 4 KiB. It reads as a dict, with lists as lists. An empty document is not stored.
 
     ```
     $ crdtmesh state update shops/order set '["lines"]' '[]' --type JsonDocument
@@ -90,19 +90,18 @@ class JsonDocument:
 
     - two different places are changed: both changes are kept
     - one scalar is written twice: the later write is read (hybrid clock, then the greater replica id); the other is
-      kept until somebody writes there again
-    - one place gets an object, a list and a scalar: all are kept; the object is read before the list before the
+      kept until the next write at that path
+    - one place gets an object, a list and a scalar: all are kept; a read prefers the object, then the list, then the
       scalar
-    - a place is deleted or replaced, and something below it is written: what was written survives, alone; what had
-      been seen is gone
-    - two replicas insert in a row at one place: each row stays together, forwards and backwards; which row comes
-      first is arbitrary, and the same everywhere
-    - an element is moved twice: one of the two places holds, the same everywhere; it is never doubled
-    - an element is moved and changed: both
-    - an element is deleted and changed: it stays, with what was changed
+    - a place is deleted or replaced, and something below it is written: only the newly written content survives
+    - two replicas insert several elements at one index: each replica's elements stay together, whether inserted
+      forwards or backwards; which group comes first is arbitrary, but the same everywhere
+    - an element is moved twice: the same move wins everywhere; the element is never duplicated
+    - an element is moved and changed: both take effect
+    - an element is deleted and changed: it survives with only the changed content
     - an element is deleted and moved: it is deleted
-    - a list is replaced twice, even as part of a larger value: the elements of both, one list after the other: what
-      both wrote is there twice
+    - a list is replaced twice, even as part of a larger value: the result has the elements of both lists, one list
+      after the other, so an element that both wrote appears twice
     - a list is replaced, and an element is inserted into the old one: the new list, with the inserted element
 
     `JSON_DOCUMENT.shapes(store, path)` of the library reads everything that is kept at a place.
@@ -110,8 +109,8 @@ class JsonDocument:
     If you save a list as a whole, such as the tags of an article, store it as one value of an `LWWMap` or
     `LWWRegister`, or change only what differs.
 
-    A container that survived its deletion only by what was put into it exists only as long as that content; `set` it
-    again to keep it.
+    A deleted container that survives only because of a concurrent write inside it disappears when that content is
+    deleted. `set` the container again to keep it.
     """
 
     name: Final = "JsonDocument"
@@ -130,7 +129,7 @@ class JsonDocument:
         return Facts()
 
     def is_bottom(self, store: Facts) -> bool:
-        """Whether nothing is said about the document."""
+        """Whether the store has no facts."""
         return not store.facts
 
     def dots(self, store: Facts) -> Iterator[Dot]:
@@ -142,7 +141,7 @@ class JsonDocument:
         return Facts(store.facts.copy())
 
     def restrict(self, store: Facts, keep: Callable[[Dot], bool]) -> Facts:
-        """The facts whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return Facts({dot: fact for dot, fact in store.facts.items() if keep(dot)})
 
     def join(self, a: Facts, a_context: CausalContext, b: Facts, b_context: CausalContext) -> Facts:
@@ -157,11 +156,11 @@ class JsonDocument:
     def mutate(self, store: Facts, operation: Operation, mutation: Mutation) -> Delta[Facts] | None:
         """The delta of an operation.
 
-        Setting and moving have an effect even if the document reads the same afterwards; deleting an absent key,
-        extending by nothing and moving to the same index have none.
+        `set` and `move` produce a delta even if the document's value does not change. Deleting an absent key, extending
+        by an empty list and moving to the same index return None.
         """
         require_operation(self.name, operation, self.operations)
-        values.encode(tuple(operation.arguments))  # refuses what is no plain value, before any dot is taken
+        values.encode(tuple(operation.arguments))  # validates the arguments before any dot is allocated
         draft = Draft(mutation)
         _EDITS[operation.name](self, store, draft, operation)
         return draft.finish()
@@ -172,16 +171,18 @@ class JsonDocument:
         return Stamp(*max(written)) if written else None
 
     def value(self, store: Facts) -> dict[str, PlainValue]:
-        """The document, as a fresh dict; keys in the order of their bytes."""
+        """Returns the document as a new dict, with its keys in the order of their canonical bytes."""
         if not store.root.weight:
             return {}
         return cast("dict[str, PlainValue]", plain(store.root))
 
     def shapes(self, store: Facts, path: Sequence[str | int]) -> dict[str, PlainValue]:
-        """Everything that is kept at a place, whichever is read: `object`, `list`, and `scalars`, the oldest first.
+        """Returns all concurrent values at a path, including those that a normal read hides.
+
+        The result has up to three keys: `object`, `list` and `scalars` (oldest first).
 
         Raises:
-            InvalidOperation: the path leads nowhere.
+            InvalidOperation: nothing exists at the path.
         """
         node = find(store.root, steps_of(path))
         if node is None:
@@ -204,7 +205,10 @@ class JsonDocument:
         return read_facts(reader)
 
     def takes_long(self, store: Facts, operation: Operation) -> bool:
-        """Whether a short operation takes long on a long document: it takes much away, or is the first one here."""
+        """Returns whether a small operation may be slow on a large document.
+
+        That is the case if it removes much content, or if the tree has to be built first.
+        """
         if not store.has_tree or operation.name == "clear":
             return True
         if operation.name not in {"delete", "set"} or not operation.arguments:
@@ -212,7 +216,7 @@ class JsonDocument:
         try:
             found = find(store.root, steps_of(operation.arguments[0]))
         except InvalidOperation:
-            return False  # whoever applies it is told
+            return False  # the error is raised again when the operation is applied
         return found is not None and found.weight > _MUCH
 
     def _set(self, store: Facts, draft: Draft, operation: Operation) -> None:
@@ -244,7 +248,7 @@ class JsonDocument:
         for spot in spots:
             require_room(spot.path, fields[cast("str", spot.path[-1])])
         draft.make_way(spots[0])
-        # All of it first: the stamp that the writes share is above all that they replace.
+        # Remove all old values first, so that the stamp shared by the writes is greater than every replaced stamp.
         for spot in spots:
             draft.vacate(spot)
         draft.write_fields(spots[0].path[:-1], fields)
@@ -285,7 +289,7 @@ class JsonDocument:
         draft.supersede(store.facts.items())
 
 
-# As many facts take some milliseconds.
+# Removing this many facts takes a few milliseconds.
 _MUCH: Final = 1_000
 
 _EDITS: Final[Mapping[str, _Edit]] = {

@@ -20,23 +20,25 @@ from crdtmesh.crdts.json.json_tree import Fact, Facts, Kind, Node, Path, Uid, sc
 from crdtmesh.crdts.json.positions import Bias, between, in_a_row, tag_of
 
 _IN_A_ROW: Final = 256
-"""Two elements that a replica made within that many of its dots count as written in a row. Further apart they say
-nothing about where the next one will go, and the middle of the gap is best."""
+"""Two elements count as inserted consecutively if their dots are at most this far apart.
+
+Elements that are further apart do not predict the next insert, so the middle of the gap is used.
+"""
 
 SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
-"""What most of a long value is. To ask each of these whether it is a `Mapping` takes longer than to write it."""
+"""The scalar types, for a fast check. `isinstance(value, Mapping)` takes longer than writing a scalar."""
 
 AskedPath: TypeAlias = Sequence[str | int]
 _Elements: TypeAlias = Sequence[tuple[bytes, Uid]]
 
 
 class Spot(NamedTuple):
-    """A place that an operation names.
+    """The location that an operation's path resolves to.
 
     Attributes:
-        path: where it is.
-        node: what is there; None for nothing.
-        made: how many of the steps before the last lead through objects that have to be made.
+        path: the resolved path, with element identities instead of indices.
+        node: the node at the path, or None if there is none.
+        made: number of parent objects that do not exist yet and must be created.
     """
 
     path: Path
@@ -48,10 +50,10 @@ class Spot(NamedTuple):
 
 
 def steps_of(path: object) -> AskedPath:
-    """A path as a user gave it.
+    """Validates a user's path and returns it.
 
     Raises:
-        InvalidOperation: it is no list of keys and indices, or too long.
+        InvalidOperation: the path is not a list of keys and indices, or is too long.
     """
     if not isinstance(path, list | tuple) or any(type(step) is not int and not isinstance(step, str) for step in path):
         raise InvalidOperation(f"JsonDocument: a path is a list of keys and indices, got {shorten(path)}")
@@ -61,10 +63,10 @@ def steps_of(path: object) -> AskedPath:
 
 
 def index_in(size: int, index: object) -> int:
-    """An index from the start, of one that may count from the end.
+    """Validates a list index, which may be negative, and returns it as a non-negative index.
 
     Raises:
-        InvalidOperation: it is no integer, or out of range.
+        InvalidOperation: the index is not an integer, or is out of range.
     """
     if size == 0:
         raise InvalidOperation(f"JsonDocument: the list is empty, got the index {shorten(index)}")
@@ -74,20 +76,20 @@ def index_in(size: int, index: object) -> int:
 
 
 def find(root: Node, steps: AskedPath) -> Node | None:
-    """What is visible at a path; None where a key on it is absent.
+    """Returns the visible node at a path, or None if a key on the path is absent.
 
     Raises:
-        InvalidOperation: an index on it has no list, or is out of range.
+        InvalidOperation: an index in the path does not refer to a list, or is out of range.
     """
     spot = _walk(root, steps, is_strict=False)
     return None if spot is None or spot.node is None or not spot.node.weight else spot.node
 
 
 def find_list(root: Node, steps: AskedPath, *, may_be_absent: bool = False) -> tuple[Spot, Node]:
-    """The list at a path; an empty one, if nothing is there and that is allowed.
+    """Returns the location and the node of the list at a path. With `may_be_absent`, a missing list is empty.
 
     Raises:
-        InvalidOperation: something else is read there, or nothing.
+        InvalidOperation: the value at the path is not a list, or is missing and `may_be_absent` is False.
     """
     spot = reach(root, steps)
     if may_be_absent and spot.path and (spot.node is None or not spot.node.weight):
@@ -98,10 +100,10 @@ def find_list(root: Node, steps: AskedPath, *, may_be_absent: bool = False) -> t
 
 
 def reach(root: Node, steps: AskedPath) -> Spot:
-    """The place that a path leads to, whether anything is there or not.
+    """Resolves a path to a location, which may be empty.
 
     Raises:
-        InvalidOperation: a key on it leads into a list or a scalar, or an index has no list or is out of range.
+        InvalidOperation: a key refers into a list or a scalar, or an index does not refer to a list or is out of range.
     """
     spot = _walk(root, steps, is_strict=True)
     assert spot is not None
@@ -109,7 +111,7 @@ def reach(root: Node, steps: AskedPath) -> Spot:
 
 
 def _walk(root: Node, steps: AskedPath, *, is_strict: bool) -> Spot | None:
-    """Follow a path. Not strict: None where a key leads into what is no object."""
+    """Follows a path. Unless `is_strict`, returns None if it leads through a non-object or a missing list."""
     node: Node | None = root
     path: Path = ()
     made = 0
@@ -140,7 +142,7 @@ def _walk(root: Node, steps: AskedPath, *, is_strict: bool) -> Spot | None:
 
 
 class Draft:
-    """The delta of one operation, while it is put together."""
+    """Builds the delta of one operation."""
 
     __slots__ = ("_facts", "_mutation", "_stamp", "_superseded", "_threshold")
 
@@ -152,14 +154,14 @@ class Draft:
         self._stamp: Stamp | None = None
 
     def finish(self) -> Delta[Facts] | None:
-        """The delta; None for no effect."""
+        """Returns the delta, or None if the operation had no effect."""
         if not self._facts and not self._superseded:
             return None
         spoken = list(self._facts) or [self._mutation.next_dot()]  # a removal takes a dot of its own
         return Delta(Facts(self._facts), CausalContext(self._mutation.table, (*spoken, *self._superseded)))
 
     def supersede(self, facts: Iterable[tuple[Dot, Fact]]) -> None:
-        """Do away with facts that were seen."""
+        """Marks existing facts as removed, and records their greatest stamp so that new writes exceed it."""
         seen = list(facts)
         self._superseded += [dot for dot, _ in seen]
         written = {(fact.time, fact.replica_id) for _, fact in seen if fact.kind is Kind.REGISTER}
@@ -169,18 +171,18 @@ class Draft:
                 self._threshold = latest
 
     def make_way(self, spot: Spot) -> None:
-        """Make the objects that a path leads through and that are not there."""
+        """Creates the missing parent objects of a location."""
         for length in range(len(spot.path) - spot.made, len(spot.path)):
             self._put(Fact(spot.path[:length], Kind.OBJECT))
 
     def vacate(self, spot: Spot) -> None:
-        """Do away with what is there; an element of a list keeps its place."""
+        """Removes the content at a location. A list element keeps its position."""
         if spot.node is not None:
             places = {dot for dot, fact in spot.node.facts.items() if fact.kind is Kind.PLACE}
             self.supersede((dot, fact) for dot, fact in spot.node.all_facts() if dot not in places)
 
     def replace(self, spot: Spot, value: PlainValue) -> None:
-        """Put a value in place of what is there."""
+        """Replaces the content at a location with a value."""
         self.vacate(spot)
         self._write(spot.path, value)
 
@@ -205,7 +207,7 @@ class Draft:
         self._write_elements(spot.path, positions, items)
 
     def move(self, spot: Spot, node: Node, at: int, to: int) -> None:
-        """Take an element to another index."""
+        """Moves a list element from index `at` to index `to`."""
         (position,) = self._make_room(spot.path, node, to + (to > at), 1, without=at)
         self._place(spot.path, node, node.order[at][1], position)
 
@@ -246,13 +248,13 @@ class Draft:
             self._facts.update(scalar_leaves(with_pauses(paths), dots, data, times=repeat(time), replica_id=replica_id))
 
     def _written(self) -> Stamp:
-        """The stamp of all that this operation writes."""
+        """Returns the stamp that all writes of this operation share, and creates it on the first call."""
         if self._stamp is None:
             self._stamp = self._mutation.stamp(self._threshold)
         return self._stamp
 
     def _write_under(self, dot: Dot, path: Path, value: PlainValue) -> None:
-        """Write a value, the first fact of it under a dot that was taken already."""
+        """Writes a value, using the already allocated `dot` for its first fact."""
         if type(value) in SCALARS or not isinstance(value, (Mapping, list, tuple)):
             stamp = self._written()
             self._facts[dot] = Fact(path, Kind.REGISTER, stamp.time, stamp.replica_id, values.encode(value))
@@ -287,21 +289,21 @@ class Draft:
         return positions[:count]
 
     def _place(self, path: Path, node: Node, uid: Uid, position: bytes) -> None:
-        """Take an element of the list at a path to a position."""
+        """Records a move of the element `uid` of the list at `path` to a new position."""
         element = node.child(uid)
         assert element is not None
         self.supersede((dot, fact) for dot, fact in element.facts.items() if fact.kind is Kind.PLACE)
         self._put(Fact((*path, uid), Kind.PLACE, data=position))
 
     def _between(self, before: _Elements, after: _Elements) -> bytes:
-        """A position between two elements, given what is on either side of it, the nearest first."""
+        """Returns a position between two elements. `before` and `after` list the neighbours, nearest first."""
         ages = [self._age(before, 0), self._age(before, 1), self._age(after, 0), self._age(after, 1)]
         return between(
             before[0][0] if before else None, after[0][0] if after else None, tag=self._tag, bias=_bias(*ages)
         )
 
     def _age(self, side: _Elements, at: int) -> int:
-        """When an element was made, as the writer's own count; 0 if by another replica."""
+        """Returns the dot that created `side[at]` (greater is newer), or 0 if it is missing or another replica's."""
         dot = side[at][1].dot if at < len(side) else 0
         return dot if replica_of(dot) == self._mutation.replica else 0
 
@@ -310,8 +312,8 @@ def require_room(path: Sequence[object], value: PlainValue) -> None:
     """Rejects a value that would be nested too deeply, or keys that are too long.
 
     Args:
-        path: where the value is to go; its text steps are keys.
-        value: what is to go there.
+        path: the destination path, whose string steps are checked as keys.
+        value: the value to be written.
 
     Raises:
         InvalidOperation: a limit is exceeded.
@@ -343,7 +345,7 @@ def _require_depth_of(items: Sequence[PlainValue], room: int) -> None:
 
 
 def _around(node: Node, at: int, *, without: int | None = None) -> tuple[_Elements, _Elements]:
-    """The two elements before an index of a list and the two from it on, the nearest first; one may be left out."""
+    """Returns up to two elements on each side of an index, nearest first, skipping the index `without`."""
     order = node.order
     before = [order[i] for i in range(at - 1, max(at - 4, -1), -1) if i != without]
     after = [order[i] for i in range(at, min(at + 3, len(order))) if i != without]
@@ -351,7 +353,7 @@ def _around(node: Node, at: int, *, without: int | None = None) -> tuple[_Elemen
 
 
 def _bias(left: int, left_of_left: int, right: int, right_of_right: int) -> Bias:
-    """Where in a gap to put an element, by the ages of its neighbours; greater is newer, 0 is another replica's.
+    """Chooses where in a gap to put an element, from its neighbours' `_age` (greater is newer, 0 is not ours).
 
     Typing forwards puts each element to the right of the newest, whose left neighbour is the second newest, so the next
     insert needs the gap on the right. Typing backwards is the mirror image. Inserting in the middle of a growing list

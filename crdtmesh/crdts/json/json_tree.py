@@ -31,7 +31,7 @@ from crdtmesh.crdts.core.stores import are_news, spans, spoken_dots
 
 
 class Kind(IntEnum):
-    """What a fact says."""
+    """The kind of a fact. See the module docstring."""
 
     REGISTER = 0
     OBJECT = 1
@@ -40,10 +40,10 @@ class Kind(IntEnum):
 
 
 class Uid(NamedTuple):
-    """The identity of a list element: where it was made, and the dot that made it.
+    """The identity of a list element: its original position, and the dot that created it.
 
-    Ordered by position, then by replica id and number of the dot: the order of elements that were not moved, the same
-    everywhere.
+    Identities sort by position, then replica id, then dot number. This is the list order of unmoved elements on every
+    replica.
     """
 
     position: bytes
@@ -56,10 +56,9 @@ Path: TypeAlias = tuple[Step, ...]
 
 
 class Fact(NamedTuple):
-    """What one dot says; never changed.
+    """The immutable payload of one dot: a write, a container or a move at one path.
 
-    Facts are ordered so that of two under one dot, which only a replica id used twice brings about, all replicas keep
-    the same.
+    Facts are totally ordered, so that all replicas keep the same fact if a reused replica id gives one dot two facts.
     """
 
     path: Path
@@ -77,40 +76,40 @@ class Fact(NamedTuple):
         return self._rank() > other._rank()
 
     def _rank(self) -> tuple[object, ...]:
-        """Comparable whatever the steps: text sorts before elements."""
+        """Returns a sort key in which key steps and element steps are comparable. Keys sort before elements."""
         return [(step,) if isinstance(step, str) else ("", *step) for step in self.path], self[1:]
 
 
 Leaf: TypeAlias = tuple[Dot, Fact]
-"""A place of which one thing is said, and that is no move: what most of a long document is. It takes no `Node`."""
+"""A location with a single fact that is not a move. Most locations are leaves, which saves a `Node` for each."""
 
 
 def scalar_leaves(
     paths: Iterable[Path], dots: Iterable[Dot], data: Iterable[bytes], *, times: Iterable[int], replica_id: bytes
 ) -> Iterator[Leaf]:
-    """Scalars of one writer, each with its dot; made in the time of C."""
-    rows = zip(paths, repeat(Kind.REGISTER), times, repeat(replica_id), data)  # two have no end
+    """Builds the leaves for many scalars of one writer, with loops that run in C."""
+    rows = zip(paths, repeat(Kind.REGISTER), times, repeat(replica_id), data)  # not strict: `repeat` is infinite
     return zip(dots, map(_new_fact, rows), strict=True)
 
 
 def uids_of(positions: Iterable[bytes], replica_id: bytes, dots: Iterable[Dot]) -> list[Uid]:
-    """Elements that one replica made; in the time of C."""
-    return list(map(_new_uid, zip(positions, repeat(replica_id), dots)))  # one has no end
+    """Builds the identities of many elements that one replica created, with loops that run in C."""
+    return list(map(_new_uid, zip(positions, repeat(replica_id), dots)))  # not strict: `repeat` is infinite
 
 
-# What `Fact(...)` and `Uid(...)` do, without a call of Python for each.
+# Equivalent to `Fact(...)` and `Uid(...)`, but without a Python-level call for each instance.
 _new_fact: Final = cast("Callable[[tuple[object, ...]], Fact]", partial(tuple.__new__, Fact))
 _new_uid: Final = cast("Callable[[tuple[object, ...]], Uid]", partial(tuple.__new__, Uid))
 
 
 class Node:
-    """One place of a document, with all that is nested in it.
+    """One location in a document, with everything nested in it.
 
     Attributes:
-        facts: what is said of the place itself.
-        keys: places under it, by key.
-        elements: places under it, by identity of the element.
-        weight: facts here and below that make something visible: all but places.
+        facts: the facts about this location itself.
+        keys: the children of an object, by key.
+        elements: the children of a list, by element identity.
+        weight: number of facts here and below, excluding moves. The location is visible if this is not 0.
     """
 
     __slots__ = ("_order", "elements", "facts", "keys", "weight")
@@ -138,7 +137,7 @@ class Node:
 
     @property
     def writes(self) -> list[tuple[int, bytes, bytes]]:
-        """The scalars written here, each as (time, replica id, canonical value), the one that holds last."""
+        """The concurrent scalar writes here as (time, replica id, canonical value), sorted so the winner is last."""
         return sorted(fact[2:] for fact in self.facts.values() if fact.kind is Kind.REGISTER)
 
     def place_of(self, uid: Uid) -> bytes:
@@ -160,7 +159,7 @@ class Node:
 
     @property
     def scalar(self) -> bytes | None:
-        """The canonical value of a place that holds one scalar and nothing else; None for every other."""
+        """The canonical value if this location holds exactly one scalar and nothing else, otherwise None."""
         if len(self.facts) == 1 and not self.keys and not self.elements:
             for fact in self.facts.values():
                 return fact.data if fact.kind is Kind.REGISTER else None
@@ -176,7 +175,7 @@ class Node:
                 yield from child.all_facts()
 
     def child(self, step: Step) -> "Node | None":
-        """The place a step away, as a node from here on."""
+        """Returns the child at a step, or None. A leaf is first converted to a `Node` in place."""
         found = self.has(step)
         if not isinstance(found, tuple):
             return found
@@ -188,13 +187,13 @@ class Node:
         return node
 
     def has(self, step: Step) -> "Node | Leaf | None":
-        """What is a step away, as it is kept."""
+        """Returns the child at a step without converting a leaf, or None if there is no child."""
         return self.keys.get(step) if isinstance(step, str) else self.elements.get(step)
 
-    # --- kept up by the tree
+    # --- tree maintenance
 
     def attach(self, step: Step, child: "Node | Leaf") -> None:
-        """Put a place under this one."""
+        """Adds or replaces the child at a step."""
         if isinstance(step, str):
             if self.keys is _NO_KEYS:
                 self.keys = {}
@@ -205,14 +204,14 @@ class Node:
             self.elements[step] = child
 
     def detach(self, step: Step) -> None:
-        """Take a place away."""
+        """Removes the child at a step."""
         if isinstance(step, str):
             del self.keys[step]
         else:
             del self.elements[step]
 
     def show(self, uid: Uid, place: bytes) -> None:
-        """Enter an element into the order."""
+        """Inserts an element into the cached list order, if that was built."""
         if self._order is None:
             return
         if self._order and self._order[-1] < (place, uid):
@@ -221,7 +220,7 @@ class Node:
             insort(self._order, (place, uid))
 
     def hide(self, uid: Uid, place: bytes) -> None:
-        """Take an element out of the order."""
+        """Removes an element from the cached list order, if that was built."""
         if self._order is not None:
             del self._order[bisect_left(self._order, (place, uid))]
 
@@ -231,19 +230,19 @@ _ENTERED_SHIFT: Final = 3
 """If one change adds or removes more facts than `_ENTERED_MAX` and than an eighth of the document, the tree is rebuilt
 on its next use. That is cheaper than updating it fact by fact, and defers the work."""
 
-# Shared by all nodes that hold none, which saves a leaf 200 bytes; `attach` and `_enter` replace them.
+# Empty dicts shared by all nodes, which saves 200 bytes per node. `attach` and `_enter` replace them before writing.
 _NO_FACTS: Final[dict[Dot, Fact]] = {}
 _NO_KEYS: Final[dict[str, Node | Leaf]] = {}
 _NO_ELEMENTS: Final[dict[Uid, Node | Leaf]] = {}
 
 
 def weight_of(place: Node | Leaf) -> int:
-    """How many facts make something visible at a place and below."""
+    """Returns the number of facts at and below a location, excluding moves."""
     return 1 if isinstance(place, tuple) else place.weight
 
 
 def scalar_of(place: Node | Leaf) -> bytes | None:
-    """The canonical value of a place that holds one scalar and nothing else; None for every other."""
+    """Returns the canonical value if a location holds exactly one scalar and nothing else, otherwise None."""
     if isinstance(place, tuple):
         fact = place[1]
         return fact.data if fact.kind is Kind.REGISTER else None
@@ -254,7 +253,7 @@ class Facts:
     """DotFun⟨Fact⟩: a document, or a delta of one.
 
     Attributes:
-        facts: the function itself. Changing it from outside breaks the tree; `mutate` and queries only read it.
+        facts: maps each dot to its fact. Only `absorb` may change it, because the tree must stay in sync.
     """
 
     __slots__ = ("_root", "facts")
@@ -274,7 +273,7 @@ class Facts:
 
     @property
     def root(self) -> Node:
-        """The tree. Built once, in time of the document; stays current from then on."""
+        """The root of the tree. It is built on first use, in O(document), and `absorb` keeps it up to date."""
         root = self._root
         if root is None:
             root = Node()
@@ -284,14 +283,14 @@ class Facts:
 
     @property
     def has_tree(self) -> bool:
-        """Whether `root` takes no time."""
+        """Whether the tree is already built, so that `root` is cheap."""
         return self._root is not None
 
     def absorb(self, context: CausalContext, delta: Delta["Facts"]) -> bool:
         """Join a delta into this document in place.
 
         Returns:
-            Whether it became different.
+            Whether the document changed.
         Complexity: O(facts of the document or dots of the delta's context, whichever are fewer), times the depth.
         """
         require_same_table(context, delta.context)
@@ -327,7 +326,7 @@ class Facts:
 
 
 def plain(place: Node | Leaf) -> values.PlainValue:
-    """What a place reads as, fresh: the object there, else the list, else the scalar that was written last."""
+    """Returns the value at a location: the object if there is one, else the list, else the latest scalar."""
     if isinstance(place, tuple):
         fact = place[1]
         if fact.kind is not Kind.REGISTER:
@@ -343,7 +342,7 @@ def plain(place: Node | Leaf) -> values.PlainValue:
 
 
 def _plain_all(places: Sequence[Node | Leaf]) -> Sequence[values.PlainValue]:
-    """What several places read as; the scalars among them are decoded in one pass."""
+    """Returns the values at several locations. All scalars are decoded in one pass."""
     scalars = [scalar_of(place) for place in with_pauses(places)]
     found = [scalar for scalar in scalars if scalar is not None]
     decoded = values.decode_all(found)
@@ -356,12 +355,13 @@ def _plain_all(places: Sequence[Node | Leaf]) -> Sequence[values.PlainValue]:
 def _enter_all(root: Node, facts: Mapping[Dot, Fact]) -> None:
     """Add many facts to a tree.
 
-    A list that is written at once has a fact for each element, and the way to the list is the same for all: it is
-    followed once.
+    Consecutive facts usually have the same parent, such as the elements of a new list, so the path to that parent is
+    walked only once.
     """
     above: Path = ()
     trail = [root]
-    # What stands under the last place of the trail. It is without entries until something is to be seen there.
+    # The children of the current parent, `trail[-1]`. They stay empty while the parent is invisible, which disables the
+    # fast path.
     keys: dict[str, Node | Leaf] = _NO_KEYS
     elements: dict[Uid, Node | Leaf] = _NO_ELEMENTS
     added = 0
@@ -393,7 +393,7 @@ def _weigh(trail: list[Node], added: int) -> None:
 
 
 def _enter(root: Node, dot: Dot, fact: Fact) -> list[Node]:
-    """Add a fact to a tree; the places from the root to the one above it."""
+    """Adds a fact to a tree, and returns the nodes from the root to the parent of the fact's location."""
     path = fact.path
     with_place = fact.kind is Kind.PLACE
     if path and not with_place:
@@ -427,7 +427,7 @@ def _enter(root: Node, dot: Dot, fact: Fact) -> list[Node]:
 
 
 def _withdraw(root: Node, dot: Dot, fact: Fact) -> None:
-    """Take a fact out of a tree, and places that hold nothing any more."""
+    """Removes a fact from a tree, and prunes the nodes that become empty."""
     trail = _trail(root, fact.path)
     node = trail[-1]
     with_place = fact.kind is Kind.PLACE
@@ -449,7 +449,7 @@ def _withdraw(root: Node, dot: Dot, fact: Fact) -> None:
 
 
 def _trail(root: Node, path: Path) -> list[Node]:
-    """The places from the root along a path, made where they are missing."""
+    """Returns the nodes along a path, starting with the root. Missing nodes are created."""
     trail = [root]
     for step in path:
         child = trail[-1].child(step)

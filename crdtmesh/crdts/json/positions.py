@@ -38,12 +38,18 @@ from crdtmesh.crdts.core.gil_yield import with_pauses
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
 
 POSITION_BYTES_MAX: Final = 1024
-"""Longest position: 170 runs within each other, which takes two replicas that insert between each other's newest
-elements as often in a row. Two replicas inserting anywhere in a list of 10,000 reach 90 bytes."""
+"""Maximum size of a position, which allows 170 nested runs.
+
+Two replicas would have to insert between each other's newest elements 170 times in a row to reach it. With random
+inserts into a list of 10,000 elements, they reach 90 bytes.
+"""
 
 TAG_BYTES: Final = 4
-"""Bytes of the hash that names a run's owner. Two owners of one tag, one pair in 2**32, mix their runs; their creating
-dots break ties."""
+"""Size of the hash that identifies a run's owner.
+
+Two replicas have the same tag with a probability of 2**-32. Their runs then interleave, and the dots that created the
+elements break ties.
+"""
 
 _TAGS_KEPT: Final = 256
 
@@ -51,10 +57,10 @@ _LEFT: Final = b"\x00"
 _END: Final = b"\x01"
 _RIGHT: Final = b"\x02"
 _DIGIT: Final = 0x80
-"""Digits are 0x80 .. 0xff, above sides and end: a longer number sorts after all that hangs on the shorter one."""
+"""Digits are 0x80 .. 0xff, above the side and end bytes, so a number sorts after all descendants of its prefix."""
 _DIGIT_BITS: Final = 7
 _GRAIN: Final = 3
-"""Digits that are added when a gap has no room."""
+"""Number of digits that are added when a gap has no free number."""
 
 _ZERO: Final = 0x80
 _SMALL: Final = 32
@@ -63,7 +69,7 @@ _INTEGER_MAX: Final = (1 << 62) - 1
 
 
 class Bias(enum.Enum):
-    """Where in a gap of an own run a number is put."""
+    """Where to choose a new number within a gap of the writer's own run."""
 
     LEFT = "left"
     MIDDLE = "middle"
@@ -72,23 +78,23 @@ class Bias(enum.Enum):
 
 @lru_cache(_TAGS_KEPT)
 def tag_of(replica_id: bytes) -> bytes:
-    """The tag of a replica's runs: a hash of the whole id, since ids that a program chose may begin alike."""
+    """Returns the tag of a replica's runs. It hashes the whole id, because user-chosen ids may share a prefix."""
     return hashlib.blake2b(replica_id, digest_size=TAG_BYTES, person=b"crdtmesh list").digest()
 
 
 def between(left: bytes | None, right: bytes | None, *, tag: bytes, bias: Bias = Bias.MIDDLE) -> bytes:
     """A position after `left` and before `right`.
 
-    Where both are equal, which takes a position that was used again after its element was deleted, it is after both.
+    If both are equal, the result is after both. That happens only if a deleted element's position was reused.
 
     Args:
         left: position of the element before; None at the start.
         right: position of the element after; None at the end.
-        tag: names the writer; see `tag_of`.
+        tag: identifies the writer; see `tag_of`.
         bias: where to put it between two numbers of one run.
 
     Raises:
-        InvalidOperation: it would be longer than `POSITION_BYTES_MAX`.
+        InvalidOperation: the position would be longer than `POSITION_BYTES_MAX`.
     """
     position = _in_own_run(left, right, tag, bias) or _in_new_run(left, right, tag)
     if len(position) > POSITION_BYTES_MAX:
@@ -99,16 +105,16 @@ def between(left: bytes | None, right: bytes | None, *, tag: bytes, bias: Bias =
 
 
 def in_a_row(first: bytes, right: bytes | None, count: int, *, tag: bytes) -> list[bytes]:
-    """Positions of so many elements that are written in a row: the first, and what `between` gives after each.
+    """Returns `count` ascending positions for consecutive elements, starting with `first`.
 
     Args:
-        first: what `between` gave for the first of them.
-        right: position of the element after them; None at the end, where the numbers of the run just go on.
-        count: how many, the first included.
-        tag: names the writer, as for the first.
+        first: the result of `between` for the first element.
+        right: position of the element after them, or None at the end of the list.
+        count: number of positions, including `first`.
+        tag: the writer's tag, which must be the one used for `first`.
 
     Raises:
-        InvalidOperation: as `between`.
+        InvalidOperation: as for `between`.
     """
     positions = [first]
     if right is None and count > 1 and len(first) <= POSITION_BYTES_MAX - _LENGTHS_MAX:
@@ -123,17 +129,18 @@ def in_a_row(first: bytes, right: bytes | None, count: int, *, tag: bytes) -> li
 
 
 def require_position(position: bytes, *, run: bytes = b"") -> bytes:
-    """Refuse bytes that `between` never makes.
+    """Checks that a position is one that `between` could have produced.
 
     Args:
-        position: from anyone.
-        run: what this returned for another position; it is not read again where this position is in it too.
+        position: untrusted bytes.
+        run: this function's result for another position. If `position` starts with it, that prefix is not checked
+            again.
 
     Returns:
         The position's run: all bytes before its last number.
 
     Raises:
-        CodecError: they are too long, end early, or hold a number that is not in its shortest form.
+        CodecError: the position is too long, is truncated, or contains a number that is not in its shortest form.
     """
     if len(position) > POSITION_BYTES_MAX:
         raise CodecError(f"position of {len(position)} bytes exceeds {POSITION_BYTES_MAX}")
@@ -160,7 +167,7 @@ def require_position(position: bytes, *, run: bytes = b"") -> bytes:
 
 
 def first_digit(position: bytes, run: bytes) -> int:
-    """Returns the offset of an element's number if it ascends in a run from `require_position`, otherwise 0.
+    """Returns the offset of the integer bytes after `run`, or 0 if `_is_next` does not hold for the position.
 
     A position of the same length is also valid if it differs only after that offset and before the last byte.
     """
@@ -197,7 +204,7 @@ def _in_new_run(left: bytes | None, right: bytes | None, tag: bytes) -> bytes:
 
 
 def _choose(low: tuple[int, int] | None, high: tuple[int, int] | None, bias: Bias) -> tuple[int, int] | None:
-    """A number and its digits between two; None where there is none, or no integer left."""
+    """Returns (number, fractional digits) between `low` and `high`, or None if there is no such number in range."""
     if high is None:
         assert low is not None
         place, digits = (low[0] >> _DIGIT_BITS * low[1]) + 1, 0
@@ -220,7 +227,7 @@ def _choose(low: tuple[int, int] | None, high: tuple[int, int] | None, bias: Bia
 
 
 def _ascending(run: bytes, start: int, stop: int) -> list[bytes]:
-    """The positions of a run at these integers; those of one length begin alike."""
+    """Returns the positions of a run for the integers in `range(start, stop)`."""
     positions = [run + _packed(each, 0) + _END for each in range(start, min(stop, _SMALL))]
     start = max(start, _SMALL)
     while start < stop:
@@ -233,7 +240,10 @@ def _ascending(run: bytes, start: int, stop: int) -> list[bytes]:
 
 
 def _is_next(position: bytes, start: int) -> bool:
-    """Whether a position ends with a positive integer in its shortest encoding after its run, as most do."""
+    """Whether the rest of a position from `start` is one valid multi-byte positive integer and the end byte.
+
+    This is the common case in large lists.
+    """
     length = len(position) - start - 2
     return (
         0 < length <= _LENGTHS_MAX
@@ -269,7 +279,7 @@ def _number_in(position: bytes | None, run: bytes) -> tuple[int, int] | None:
 
 
 def _number(position: bytes, at: int) -> tuple[int, int, int]:
-    """The number at an offset, as an integer scaled by its digits, their count, and the offset after it."""
+    """Parses the number at an offset. Returns (scaled integer, number of fractional digits, next offset)."""
     header = position[at]
     at += 1
     length = abs(header - _ZERO + (header < _ZERO)) - _SMALL + 1
@@ -287,7 +297,7 @@ def _number(position: bytes, at: int) -> tuple[int, int, int]:
 
 
 def _packed(number: int, digits: int) -> bytes:
-    """The bytes of a number; shortest form for one without trailing zero digits."""
+    """Encodes a number. The result is the shortest form if the number has no trailing zero digits."""
     integer = number >> _DIGIT_BITS * digits
     if -_SMALL <= integer < _SMALL:
         head = bytes([_ZERO + integer])

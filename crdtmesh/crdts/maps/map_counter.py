@@ -30,12 +30,12 @@ class PNCounterMap(TypedMap):
     B   decrement(k, 1) ──┘
     ```
 
-    - `increment(key, amount=1)`: adds 0 or more under a key, and makes it; 0 has no effect
+    - `increment(key, amount=1)`: adds 0 or more under a key, and creates the key if necessary; 0 has no effect
     - `decrement(key, amount=1)`: subtracts 0 or more under a key; 0 has no effect
     - `remove(key)`: removes the counts of the key that it has seen
     - `clear()`: does so for all keys that it has seen
 
-    Reads as key to integer. For each key it does what `PNCounter` does: updates add up, and one that is concurrent with
+    Reads as key to integer. Each key behaves like a `PNCounter`: updates add up, and an update that is concurrent with
     a removal of its key survives with its replica's whole earlier count under that key. Keys are strings. A count of
     zero stays until its key is removed.
     """

@@ -36,7 +36,7 @@ class LWWMap(TypedMap):
     - `remove(key)`: removes the values of the key that it has seen; no effect if there are none
     - `clear()`: does so for all keys that it has seen
 
-    Reads as key to value. For each key it does what `LWWRegister` does: of concurrent puts the later write wins, by the
+    Reads as key to value. Each key behaves like an `LWWRegister`: of concurrent puts the later write wins, by the
     hybrid clock, then the greater replica id. A put wins over a removal that has not seen it, whatever the timestamps
     say. Keys are strings. Nothing is kept of a removed key.
     """

@@ -40,7 +40,7 @@ _GONE_MAX: Final = 64
 
 
 class KeyAndType(MixedMap):
-    """The base of `ORMap` and `UWMap`: entries named by key and type, and removals of the dots that were seen."""
+    """Base class of `ORMap` and `UWMap`, whose entries are identified by key and type and use observed removal."""
 
     operations: ClassVar[Mapping[str, tuple[str, ...]]] = {
         "update": ("key", "type", "operation", "*arguments"),
@@ -73,7 +73,7 @@ class KeyAndType(MixedMap):
         return self._updated(store, values.encode((key, kind)), operations, mutation)
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
-        """Key to type to what the entry reads as, keys in the order of their bytes."""
+        """Returns `{key: {type: value}}`, with the keys in the order of their canonical bytes."""
         read: dict[str, dict[str, PlainValue]] = {}
         for entry in with_pauses(sorted(store.keys)):
             key, kind = key_and_type(entry)
@@ -83,7 +83,7 @@ class KeyAndType(MixedMap):
         return cast("dict[str, PlainValue]", read)
 
     def _read(self, entry: bytes, inner: Any) -> tuple[PlainValue, bool]:
-        """The value of an entry, and whether it shows at all."""
+        """Returns the value of an entry, and whether the entry is visible."""
         return shown(self.type_of(entry), inner)
 
 
@@ -97,43 +97,48 @@ class ORMap(KeyAndType):
     B   remove(k) ─────────────────────┘
     ```
 
-    - `update(key, type, operation, *arguments)`: carries out an operation of the type under the key, and makes the
-      entry if it is not there
+    - `update(key, type, operation, *arguments)`: applies an operation of the given type to the value under the key, and
+      creates the entry if necessary
     - `remove(key, type=any)`: resets what it has seen under the key, at every depth
     - `clear()`: does so for all keys that it has seen
 
-    Reads as key to type to value. An entry is a key *and* a type: a key that two replicas make with two types holds
-    both. An entry that holds nothing, such as a set whose last element was removed, is absent.
+    Reads as key to type to value. An entry is a key *and* a type: if two replicas create one key with different types,
+    the key holds both values. An entry that holds nothing, such as a set whose last element was removed, is absent.
 
-    Concurrent updates of one entry merge as their type says. An update concurrent with a removal of its key survives,
-    as far as it would survive the type's own reset: of a set the elements added meanwhile, of an `ExactCounter` the
-    amounts added meanwhile, of a `PNCounter` its replica's whole count. `UWMap` and `RWMap` resolve this differently.
+    Concurrent updates of one entry are merged by the rules of its type. An update concurrent with a removal of its key
+    survives to the extent that it would survive the type's own reset. A set keeps the concurrently added elements, an
+    `ExactCounter` the concurrently added amounts, and a `PNCounter` the updating replica's whole count. `UWMap` and
+    `RWMap` resolve this differently.
 
-    Types that can't be reset (`BoundedCounter`) are refused as values; there is no `put` of a ready-made value:
-    `remove` and `update` in one turn replace. Maps nest up to 4 deep; for one in another, the arguments are again
-    those of `update`. A value of a type that a node does not know is kept and passed on, and does not show.
+    Types that can't be reset (`BoundedCounter`) are rejected as values. There is no `put` of a complete value; to
+    replace a value, call `remove` and `update` in one turn. Maps nest up to 4 deep, and the arguments for an inner map
+    are again those of `update`. A node stores and replicates values of types that it does not know, but omits them from
+    reads.
     """
 
     name: ClassVar[str] = "ORMap"
 
 
 def entries_of(store: Nested, key: str, kind: PlainValue = None) -> list[bytes]:
-    """The entries of a key, of all types or of one. O(entries) the first time, and after as many removals."""
+    """Returns the entries of a key, optionally only those of the type `kind`.
+
+    Building the key index takes O(entries). That happens on the first call, and again after many removals.
+    """
     if store.named is None or len(store.named) > 2 * len(store.keys) + _GONE_MAX:
         named: dict[str, tuple[bytes, ...]] = {}
         for entry in store.keys:
             name = key_and_type(entry)[0]
             named[name] = (*named.get(name, ()), entry)
-        store.named = named  # whole, since others may read a copy that shares this store
+        store.named = named  # assigned only when complete, because other threads may be reading this store
     found = [entry for entry in store.named.get(key, ()) if entry in store.keys]
     return found if kind is None else [entry for entry in found if key_and_type(entry)[1] == kind]
 
 
 def key_and_type(entry: bytes) -> tuple[str, str]:
-    """The name of an entry.
+    """Decodes an entry into its key and its type name.
 
     Raises:
-        CodecError: these are no bytes of a key and a type.
+        CodecError: the bytes do not encode a key and a type.
     """
     match values.items_of(entry, 2):
         case [str(key), str(kind)]:

@@ -41,12 +41,12 @@ from crdtmesh.crdts.maps.mixed_maps import MixedMap, decode_within, held, shown
 from crdtmesh.crdts.maps.nested import Nested, NestedType
 
 Names = frozenset[bytes]
-"""Lasting names of dots: a replica id and six bytes of n, which mean the same in every table and after the dot died."""
+"""A set of dot names. A name is a replica id and six bytes of n, so it is valid in every table and after removal."""
 
 _NAME_BYTES: Final = REPLICA_ID_BYTES + 6
 
 _NAMES_REMEMBERED: Final = 1_024
-"""Most keys were never removed, and hold one of a few types."""
+"""Cache size for parsed entries. Few distinct entries exist, because most keys were never removed."""
 
 
 class RWMap(MixedMap):
@@ -63,8 +63,8 @@ class RWMap(MixedMap):
     A's update has not seen B's removal, so it is discarded. B's own update has seen the removal, so it survives.
 
     Operations: `update(key, type, operation, *arguments)`, `remove(key)`, `reset()`. It reads as key to type to
-    value. Maps nest up to 4 deep. `remove` counts for an absent key too. A removed key keeps its name until a
-    `reset`, which forgets the updates and removals it has seen.
+    value. Maps nest up to 4 deep. `remove` wins over concurrent updates even if the key is absent. A removed key keeps
+    its name until a `reset`, which forgets the updates and removals it has seen.
     """
 
     name: ClassVar[str] = "RWMap"
@@ -76,7 +76,7 @@ class RWMap(MixedMap):
     }
 
     def type_of(self, entry: bytes) -> DataType[Any]:
-        """The cell; refuses what is no text."""
+        """Returns the cell type. Rejects a key that is not a string."""
         if not values.is_text(entry):
             raise CodecError(f"expected text as a key, got {shorten(entry)}")
         return _CELL
@@ -92,7 +92,7 @@ class RWMap(MixedMap):
         return self._under(entry, _CELL.updated(Nested() if cell is None else cell, kind, operations, mutation))
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
-        """Key to type to what the entry reads as, keys in the order of their bytes."""
+        """Returns `{key: {type: value}}`, with the keys in the order of their canonical bytes."""
         ordered = sorted(store.keys)
         read = [_CELL.value(store.keys[entry]) for entry in with_pauses(ordered)]
         return {str(key): kinds for key, kinds in zip(values.decode_all(ordered), read, strict=True) if kinds}
@@ -109,13 +109,13 @@ class _Removals(DotFunType[bytes]):
     removal: ClassVar[str] = ""
 
     def _write(self, store: dict[Dot, bytes], operation: Operation, mutation: Mutation) -> None:
-        """Nothing: it has no operations."""
+        """Unused, because this type has no operations."""
 
     def value(self, store: dict[Dot, bytes]) -> None:
-        """Nothing."""
+        """Unused, because removals have no value."""
 
     def _write_payload(self, writer: Writer, payload: bytes) -> None:
-        """Nothing: the dot says it all."""
+        """Writes nothing, because the name is derived from the dot."""
 
     def _read_payload(self, reader: Reader, dot: Dot) -> bytes:
         return _name_of(dot, reader.table)
@@ -152,7 +152,7 @@ class _Cell(NestedType):
         return Delta(Nested() if data_type.is_bottom(delta.store) else Nested({entry: delta.store}), context)
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
-        """Type to what the stores that count read as."""
+        """Returns `{type: value}` from the stores that have seen every live removal."""
         kinds = {_type_and_names(entry)[0] for entry in store.keys if entry != _STANDING}
         read: dict[str, PlainValue] = {}
         for kind in sorted(kinds):
@@ -188,7 +188,7 @@ def _parted(cell: Nested, kind: str) -> tuple[list[Any], list[Any]]:
 
 
 def _merged(data_type: DataType[Any], stores: list[Any]) -> Any:
-    """The union of stores that one context speaks for: none has removed anything of another."""
+    """Returns the union of stores that share one context, so that none of them removes dots of another."""
     if len(stores) == 1:
         return stores[0]
     merged, nothing = data_type.bottom(), CausalContext(_NO_TABLE)
@@ -207,7 +207,7 @@ def _entry(kind: str, seen: Names) -> bytes:
 
 @lru_cache(maxsize=_NAMES_REMEMBERED)
 def _type_and_names(entry: bytes) -> tuple[str, Names]:
-    """The name of a nested store; raises CodecError for a name that no update writes."""
+    """Decodes a cell's entry into its type name and the removals that it has seen. Raises `CodecError` if invalid."""
     parts = values.decode(entry)
     if isinstance(parts, tuple) and 1 <= len(parts) <= 2 and isinstance(parts[0], str):
         names = parts[1] if len(parts) == 2 else ()

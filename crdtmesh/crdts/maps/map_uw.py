@@ -49,7 +49,7 @@ Contents = dict[Dot, bytes]
 """Dot to content."""
 
 CONTENT_SIZE_BYTES_MAX: Final = 240 * 1024
-"""Largest content. Each update writes, sends and logs all of it, however little it changes."""
+"""Maximum size of a content. Every update writes, sends and logs the whole content, however little it changes."""
 
 _SUMS: Final = "sums of one replica from before and after a removal don't join; take an ExactCounter, or an ORMap"
 _NOT_HELD: Final[Mapping[str, str]] = {
@@ -59,16 +59,16 @@ _NOT_HELD: Final[Mapping[str, str]] = {
     "Vote": _SUMS,
     "Text": "characters of one writer from before and after a removal share numbers; take an ORMap",
 }
-"""Types that count on seeing all that their own replica wrote, each with the reason and the way out."""
+"""Types that need to see all earlier writes of their own replica, each with the explanation for the error message."""
 
 _TYPES_REMEMBERED: Final = 64
-"""More than there are types; peers may name any number of types that are not known here."""
+"""Cache size. The cache must be bounded, because peers can name any number of unknown types."""
 
 
 class UWMap(KeyAndType):
     """A map from strings to values of any type, in which an update wins over a concurrent removal of its key.
 
-    All that was under the key survives with it.
+    The key's whole earlier value survives with the update.
 
     ```
     both read {k: ORSet {old}}
@@ -80,8 +80,8 @@ class UWMap(KeyAndType):
     `ORMap` would read `{new}` here, and `RWMap` nothing.
 
     Operations: `update(key, type, operation, *arguments)`, `remove(key, type=any)`, `clear()`. It reads as key to type
-    to value. Maps nest up to 4 deep. Each update writes and sends the whole content of its key, so it is for small
-    values; up to about 240 KiB. `PNCounter`, `GCounter`, `PNCounterMap` and `Vote` can't be in it: use `ExactCounter`.
+    to value. Maps nest up to 4 deep. Each update writes and sends the whole content of its key, so use it for small
+    values, up to about 240 KiB. `PNCounter`, `GCounter`, `PNCounterMap` and `Vote` can't be in it: use `ExactCounter`.
     Nor can `Text`: use an `ORMap` for it.
     """
 
@@ -136,7 +136,7 @@ class UWMap(KeyAndType):
 
 
 class _Contents(DotFunType[bytes]):
-    """The type of an entry: contents of one nested type. The map makes and reads them."""
+    """The store type of one entry: a DotFun of encoded contents. `UWMap` creates and reads the contents."""
 
     name: ClassVar[str] = "UWMap"
     operations: ClassVar[Mapping[str, tuple[str, ...]]] = {}
@@ -146,13 +146,13 @@ class _Contents(DotFunType[bytes]):
         self.inner: Final = inner
 
     def _write(self, store: Contents, operation: Operation, mutation: Mutation) -> None:
-        """Nothing: it has no operations."""
+        """Unused, because this type has no operations."""
 
     def value(self, store: Contents) -> None:
-        """Nothing."""
+        """Unused, because `UWMap` decodes the contents itself."""
 
     def stamp(self, store: Contents) -> Stamp | None:
-        """The greatest stamp of all contents; None where their type is not known here."""
+        """Returns the greatest stamp of all contents, or None if there is none or their type is unknown."""
         if isinstance(self.inner, Opaque):
             return None
         stores = [_decoded(self.inner, content, ReplicaTable(), 0).store for content in store.values()]
@@ -172,7 +172,7 @@ def _contents(name: str) -> _Contents:
 
 
 def _decoded(kind: DataType[Any], content: bytes, table: ReplicaTable, depth: int) -> Delta[Any]:
-    """The state in a content; raises CodecError for what no update writes."""
+    """Decodes a content. Raises `CodecError` if no update could have written it."""
     reader = Reader(content, table, size_bytes_max=CONTENT_SIZE_BYTES_MAX)
     context = reader.context()
     state = Delta(decode_within(kind, reader, depth), context)

@@ -21,24 +21,27 @@ from crdtmesh.crdts.maps.nested import Nested, NestedType
 from crdtmesh.crdts.sealed import Opaque, carried
 
 NESTING_MAX: Final = 4
-"""Maps within maps. Each takes two of the 28 levels that a value may have on the wire: with 4, eight and one for the
-outermost elements are taken, and arguments keep 19."""
+"""Maximum nesting depth of maps.
+
+Each map uses two of the 28 levels that a value may have on the wire. Four maps use eight, and the elements of the
+innermost type use one, which leaves 19 levels for arguments.
+"""
 
 MIXED_MAPS: Final = frozenset({"ORMap", "RWMap", "UWMap"})
-"""The maps of this kind, by name: those that count for `NESTING_MAX`."""
+"""Names of the maps with values of any type. Only these count toward `NESTING_MAX`."""
 
 _NOT_RESETTABLE: Final[Mapping[str, str]] = {
     "BoundedCounter": "a removed slot would give spent rights back; keep it as a state of its own",
     "YDocument": "editors would bring back what was removed; keep it as a state of its own",
 }
-"""Types that no key may hold, since its removal is a reset, each with the reason and the way out."""
+"""Types that cannot be map values because removing a key resets its value, each with the error's explanation."""
 
-# Named and not imported, as those above.
+# Referenced by name, like the types above, to avoid importing it.
 _DOCUMENT: Final = "JsonDocument"
 
 
 class Update(NamedTuple):
-    """A nested operation of a map, checked as far as the map can."""
+    """An `update` of a map, parsed into key, type and nested operation. The nested type validates the rest."""
 
     key: str
     kind: str
@@ -46,14 +49,14 @@ class Update(NamedTuple):
 
 
 Waiting: TypeAlias = dict[str, dict[str, list[Operation]]]
-"""Nested operations that are yet to be carried out, by key and type."""
+"""Nested operations that have not been applied yet, by key and type."""
 
 
 class MixedMap(NestedType):
     """Base of maps whose values are of any registered type."""
 
     def mutate(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
-        """The delta of an operation; nested operations without effect have none."""
+        """Returns the delta of an operation, or None if it has no effect."""
         if operation.name == "put":
             raise InvalidOperation(
                 f"{self.name} has no operation 'put': a ready-made value would be merged with what is there; "
@@ -67,8 +70,8 @@ class MixedMap(NestedType):
     def mutate_all(self, store: Nested, operations: Sequence[Operation], mutation: Mutation) -> Delta[Nested] | None:
         """The joined delta of several operations; see `batches.mutate_all`.
 
-        Updates of one entry are carried out together, before the next removal of their key: a value that is written as
-        a whole, at whatever depth, is written once for all of them.
+        Updates of one entry are batched until the next removal of their key. A value that is rewritten as a whole, such
+        as the content of a `UWMap` at any depth, is therefore written once per batch.
         """
         changes = Changes(self, store, mutation)
         waiting: Waiting = {}
@@ -101,7 +104,7 @@ class MixedMap(NestedType):
         return key
 
     def _nested_update(self, operation: Operation) -> Update:
-        """The nested operation of an update; raises InvalidOperation where no nested type could do it."""
+        """Parses an `update`. Raises `InvalidOperation` if it is malformed or its type cannot be a map value."""
         require_operation(self.name, operation, self.operations)
         key = self._key(operation)
         kind, name, *arguments = operation.arguments[1:]
@@ -123,10 +126,10 @@ class MixedMap(NestedType):
 
 
 def held(name: str) -> DataType[Any]:
-    """The type by which a map keeps a value under a key; an `Opaque` one if this node does not know it.
+    """Returns the data type for a map value with this type name, or an `Opaque` type if the name is unknown.
 
     Raises:
-        CodecError: no key may hold this type.
+        CodecError: this type cannot be a map value.
     """
     if name in _NOT_RESETTABLE:
         raise CodecError(f"{name} can't be under a key: {_NOT_RESETTABLE[name]}")
@@ -137,7 +140,7 @@ def decode_within(kind: DataType[Any], reader: Reader, depth: int) -> Any:
     """Read the store of a value that is within `depth` maps.
 
     Raises:
-        CodecError: it is no such store, or a map nested too deep.
+        CodecError: the store is malformed, or maps are nested too deeply.
     """
     if not isinstance(kind, MixedMap):
         return kind.decode(reader)
@@ -147,10 +150,10 @@ def decode_within(kind: DataType[Any], reader: Reader, depth: int) -> Any:
 
 
 def shown(kind: DataType[Any], store: Any) -> tuple[PlainValue, bool]:
-    """The value under a key, and whether it shows at all.
+    """Returns the value of a nested store, and whether it is visible in reads.
 
-    It does if it holds a dot and its type is known here; a map or document only if it has a key to show, since what it
-    keeps of removals is nobody's content.
+    It is visible if its type is known and it holds a dot. A map or document must also have a visible key, because it
+    may hold nothing but records of removals.
     """
     if isinstance(kind, Opaque):
         return None, False
@@ -159,7 +162,10 @@ def shown(kind: DataType[Any], store: Any) -> tuple[PlainValue, bool]:
 
 
 def _taken(waiting: Waiting, removal: Operation) -> Waiting:
-    """Takes out what a removal must see: all of its key, or of one type of it; everything for one without a key."""
+    """Removes and returns the pending updates that must be applied before a removal.
+
+    These are the updates of its key, or of its key and type. A removal without a key needs all pending updates.
+    """
     match list(removal.arguments):
         case [str(key)]:
             return {key: waiting.pop(key, {})}
@@ -183,7 +189,7 @@ def kinds_on_the_way(operation: Operation) -> list[str]:
 
 
 def _require_room(operation: Operation) -> None:
-    """Refuse maps nested too deep, and arguments that are too deep to be read out of the map."""
+    """Checks the nesting depth of the maps, and that the arguments leave enough levels for the maps around them."""
     depth = 1 + sum(kind in MIXED_MAPS for kind in kinds_on_the_way(operation))
     if depth > NESTING_MAX:
         raise InvalidOperation(f"maps nest up to {NESTING_MAX} deep, got {depth}; use a state of its own")

@@ -72,7 +72,7 @@ class ORMultiMap(TypedMap):
 
 
 def _replaced(entry: bytes, bindings: KeyedDots, wanted: set[bytes], mutation: Mutation) -> Delta[Nested] | None:
-    """The delta that adds and removes what two sets of bindings differ in; each change takes a dot of its own."""
+    """Returns the delta that changes `bindings` into `wanted`. Each add and each removal gets its own dot."""
     gone = sorted(bindings.keys.keys() - wanted)
     new = sorted(wanted - bindings.keys.keys())
     if not gone and not new:

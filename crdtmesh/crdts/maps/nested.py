@@ -29,17 +29,18 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError
 
 _SCANNED_UP_TO: Final = 16
-"""A map of at most this many entries is asked entry by entry for the dots that a delta removes."""
+"""Up to this many entries, a map is scanned for removed dots instead of building an index."""
 
 
 class Nested:
-    """DotMap⟨canonical bytes of an entry, store⟩; no store is bottom.
+    """The store of a map: a DotMap from an entry's canonical bytes to a non-empty nested store.
 
     Attributes:
-        keys: the map itself; `mutate` and queries only read it.
-        owners: the entry of each live dot; None until a removal asks for it in a map of some size.
-        named: entries by key, for maps whose entries are named by more than a key; some may be gone. None as above.
-        own: entries whose stores no copy shares; None for all.
+        keys: the map itself. Only `absorb` changes it.
+        owners: index from live dot to entry. None until a removal needs it in a large map.
+        named: index from key to entries, for maps whose entries also have a type. It may list removed entries. None
+            until it is needed.
+        own: the entries whose stores are not shared with a copy, and can be modified in place. None means all.
     """
 
     __slots__ = ("keys", "named", "own", "owners")
@@ -66,18 +67,18 @@ class NestedType(abc.ABC):
     name: ClassVar[str]
     operations: ClassVar[Mapping[str, tuple[str, ...]]]
     removal: ClassVar[str] = "clear"
-    """The operation without arguments that supersedes all that it has seen."""
+    """Name of the operation that takes no arguments and removes all observed dots."""
 
     @abc.abstractmethod
     def type_of(self, entry: bytes) -> DataType[Any]:
         """The type of an entry.
 
         Raises:
-            CodecError: it is no entry of this map.
+            CodecError: the bytes are not a valid entry of this kind of map.
         """
 
     def bottom(self) -> Nested:
-        """A map that nobody has changed."""
+        """Returns a new empty map."""
         return Nested()
 
     def is_bottom(self, store: Nested) -> bool:
@@ -90,7 +91,7 @@ class NestedType(abc.ABC):
             yield from self.type_of(entry).dots(inner)
 
     def copy(self, store: Nested) -> Nested:
-        """A store that can be changed independently, nested ones included. Complexity: O(entries), in the time of C."""
+        """Returns an independent copy. Nested stores are shared copy-on-write where possible. O(entries)."""
         if _are_still(store.keys.values()):
             copied = Nested(store.keys.copy())
             store.own, copied.own = set(), set()
@@ -101,7 +102,7 @@ class NestedType(abc.ABC):
         return copied
 
     def restrict(self, store: Nested, keep: Callable[[Dot], bool]) -> Nested:
-        """The entries with a dot to be kept, and those dots of them."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return self._without_empty(
             {entry: self.type_of(entry).restrict(inner, keep) for entry, inner in store.keys.items()}
         )
@@ -122,10 +123,10 @@ class NestedType(abc.ABC):
         return self._without_empty(joined)
 
     def absorb(self, store: Nested, context: CausalContext, delta: Delta[Nested]) -> tuple[Nested, Touched]:
-        """The join in place; names the entries.
+        """Joins a delta in place, and reports the entries that changed.
 
-        Complexity: O(the delta and the entries that it changes), and once in the life of a map O(its dots), to find
-            the entries of dots that a delta removes.
+        Complexity: O(the delta and the entries that it changes). The first removal from a large map also builds the
+        index from dot to entry, in O(dots of the map).
         """
         require_same_table(context, delta.context)
         if not delta.store.keys and len(delta.context) > len(store.keys) and spans(delta.context, _dots_in(store)):
@@ -170,7 +171,7 @@ class NestedType(abc.ABC):
         few: Iterable[Dot] = spoken if len(spoken) <= len(owners) else list(owners)
         spoken_live = {dot: owners.pop(dot) for dot in few if dot in owners and dot in spoken}
         for entry, inner in delta.store.keys.items():
-            # A dot that is known and not live was removed here, and stays so.
+            # Skip dots that are in the context but not live: they were removed here and stay removed.
             owners.update(
                 (dot, entry) for dot in self.type_of(entry).dots(inner) if dot in spoken_live or dot not in context
             )
@@ -196,7 +197,7 @@ class NestedType(abc.ABC):
         return not left
 
     def mutate(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
-        """The delta of an operation; removing what is absent and nested operations without effect have none."""
+        """Returns the delta of an operation, or None if it has no effect, such as the removal of an absent key."""
         require_operation(self.name, operation, self.operations)
         if operation.name == self.removal:
             return self._removed(store, list(store.keys), mutation)
@@ -204,7 +205,7 @@ class NestedType(abc.ABC):
 
     @abc.abstractmethod
     def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
-        """The delta of any other operation of the type, whose number of arguments fits."""
+        """Returns the delta of any operation other than the removal. The number of arguments is already checked."""
 
     def _updated(
         self, store: Nested, entry: bytes, operations: Sequence[Operation], mutation: Mutation
@@ -215,7 +216,7 @@ class NestedType(abc.ABC):
         return self._under(entry, mutate_all(kind, kind.bottom() if inner is None else inner, operations, mutation))
 
     def _under(self, entry: bytes, delta: Delta[Any] | None) -> Delta[Nested] | None:
-        """The delta of the map for that of an entry."""
+        """Wraps the delta of one entry's nested store in a delta of the map."""
         if delta is None:
             return None
         is_bottom = self.type_of(entry).is_bottom(delta.store)
@@ -275,7 +276,10 @@ class NestedType(abc.ABC):
 
 
 def _are_still(stores: Iterable[Any]) -> bool:
-    """Whether nothing in nested stores, at any depth, changes when it is only read: some types keep an index then."""
+    """Whether all nested stores, at any depth, are safe to share between copies.
+
+    Other kinds of stores are not safe, because reading them builds a cache that later changes modify.
+    """
     while kinds := set(map(type, stores)):
         if not kinds <= _STILL:
             return False
@@ -284,7 +288,7 @@ def _are_still(stores: Iterable[Any]) -> bool:
 
 
 def _dots_in(store: Nested) -> list[Dot]:
-    """The dots of a long map whose values are dot functions, as most are; nothing for other maps."""
+    """Returns all dots of a large map whose values are all DotFuns, which is the common case. Otherwise returns []."""
     stores = list(store.keys.values())
     if len(stores) <= _SCANNED_UP_TO or set(map(type, stores)) != {dict}:
         return []

@@ -17,10 +17,10 @@ class TypedMap(NestedType):
 
     inner: ClassVar[DataType[Any]]
     updates: ClassVar[Mapping[str, str]]
-    """Operation of the map to that of the nested type that gets its further arguments."""
+    """Maps each operation of the map to the nested type's operation, which receives the arguments after the key."""
 
     def type_of(self, entry: bytes) -> DataType[Any]:
-        """The nested type; refuses what is no text."""
+        """Returns the nested type. Rejects a key that is not a string."""
         if not values.is_text(entry):
             raise CodecError(f"expected text as a key, got {shorten(entry)}")
         return self.inner
@@ -35,12 +35,12 @@ class TypedMap(NestedType):
         return self._update(store, entry, operation, mutation)
 
     def _update(self, store: Nested, entry: bytes, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
-        """The delta of what changes one entry."""
+        """Returns the delta of an operation on one entry."""
         inner = Operation(self.updates[operation.name], tuple(operation.arguments[1:]))
         return self._updated(store, entry, (inner,), mutation)
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
-        """Key to what its value reads as, in the order of the keys' bytes."""
+        """Returns `{key: value}`, with the keys in the order of their canonical bytes."""
         ordered = sorted(store.keys)
         read = map(self.inner.value, map(store.keys.__getitem__, with_pauses(ordered)))
         return {str(key): value for key, value in zip(values.decode_all(ordered), read, strict=True)}

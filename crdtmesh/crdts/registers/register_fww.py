@@ -33,8 +33,8 @@ FirstStore = dict[Dot, Cell]
 class FWWRegister(DotFunType[Cell]):
     """A first-writer-wins register.
 
-    A write that has seen a value has no effect. Of concurrent first writes the one with the smaller hybrid time wins,
-    on every replica alike; then the smaller replica id.
+    A write that has seen a value has no effect. Among concurrent first writes, the smaller hybrid time wins, then the
+    smaller replica id.
 
     ```
     A   set("red") at 10:00:01 ───────┐         reads "blue"
@@ -44,8 +44,8 @@ class FWWRegister(DotFunType[Cell]):
     later:  A   set("green")                    no effect, still "blue"
     ```
 
-    A read "red" before the two met, so a value is final only when all replicas have exchanged their writes. Where that
-    matters, read at majority.
+    A read "red" before the two synchronized, so a value is final only when all replicas have exchanged their writes.
+    Where that matters, read at majority.
 
     - `set(value)`: writes the value if this replica sees none
     - `clear()`: removes the values it has seen; a concurrent first write survives

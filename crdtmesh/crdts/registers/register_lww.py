@@ -55,7 +55,7 @@ class LWWRegister:
     operations: Final[Mapping[str, tuple[str, ...]]] = {"set": ("value",), "clear": ()}
 
     def bottom(self) -> RegisterStore:
-        """A register that was never set; it reads None."""
+        """Returns a new empty register, whose value is None."""
         return {}
 
     def is_bottom(self, store: RegisterStore) -> bool:
@@ -71,7 +71,7 @@ class LWWRegister:
         return store.copy()
 
     def restrict(self, store: RegisterStore, keep: Callable[[Dot], bool]) -> RegisterStore:
-        """The writes whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return {dot: cell for dot, cell in store.items() if keep(dot)}
 
     def join(
@@ -84,11 +84,11 @@ class LWWRegister:
     def absorb(
         self, store: RegisterStore, context: CausalContext, delta: Delta[RegisterStore]
     ) -> tuple[RegisterStore, Touched]:
-        """The join in place; O(siblings of the store or dots of the delta, whichever are fewer)."""
+        """Joins a delta in place, in O(min(siblings in the store, dots in the delta))."""
         return store, WHOLE if absorb_dot_fun(store, context, delta.store, delta.context) else ()
 
     def mutate(self, store: RegisterStore, operation: Operation, mutation: Mutation) -> Delta[RegisterStore] | None:
-        """The delta of an operation. Clearing an empty register has no effect; setting an equal value has."""
+        """Returns the delta of an operation, or None for clearing an empty register. A `set` always has a delta."""
         require_operation(self.name, operation, self.operations)
         if operation.name == "clear":
             return Delta({}, CausalContext(mutation.table, (mutation.next_dot(), *store))) if store else None
@@ -115,7 +115,7 @@ class LWWRegister:
         write_dot_fun(store, writer, write_cell)
 
     def decode(self, reader: Reader) -> RegisterStore:
-        """Read writes."""
+        """Reads a store that `encode` wrote."""
 
         def read_cell(dot: Dot) -> Cell:
             return reader.integer(TIME_MAX), reader.table.id_of(dot >> DOT_BITS), reader.value()

@@ -79,7 +79,7 @@ class MaxRegister(ExtremeRegister):
     B   set(12) ─────┘               reads 12: the clear had not seen it
     ```
 
-    - `set(number)`: offers an int or a float
+    - `set(number)`: sets an int or a float, if it is greater than the current value
     - `clear()`: removes the numbers it has seen; a concurrent set that raised the value survives
 
     Reads as the number, or None. Removing the key does what `clear` does: the register starts again from nothing, and

@@ -23,7 +23,7 @@ class MinRegister(ExtremeRegister):
     B   set(5) ──────┘               reads 5: the clear had not seen it
     ```
 
-    - `set(number)`: offers an int or a float
+    - `set(number)`: sets an int or a float, if it is smaller than the current value
     - `clear()`: removes the numbers it has seen; a concurrent set that lowered the value survives
 
     Reads as the number, or None. Removing the key does what `clear` does: the register starts again from nothing, and

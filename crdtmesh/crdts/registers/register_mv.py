@@ -41,25 +41,25 @@ class MVRegister(DotFunType[bytes]):
     ```
     both read (1, 2)
     A   resolve(2) ──┐
-                     ├─ meet ─  both read (2, 3): a resolution is a write, and nobody wins over a concurrent one
+                     ├─ meet ─  both read (2, 3): a resolution is a write, so a concurrent write is kept too
     B   set(3)     ──┘
     ```
 
     - `set(value)`: writes a value in place of all values that it has seen
-    - `resolve(value)`: the same, where it sees several values; elsewhere it has no effect
+    - `resolve(value)`: like `set`, but has no effect unless it sees several values
     - `clear()`: removes what it has seen; a concurrent write survives
 
-    It reads as a list of the distinct values, in the order of their canonical bytes: empty when nothing was set, of
-    one value in the usual case. Equal values that were written concurrently read as one.
+    It reads as a list of the distinct values, in the order of their canonical bytes: empty if nothing was set, and
+    usually one value. Equal values that were written concurrently read as one.
 
-    The value of a `resolve` is made of those that are there. With the library, `state.resolve(max)` asks a function
-    for it, only when there are several; in an actor `ctx.state.resolve(max)` does; from a shell:
+    Use `resolve` to write a value that is computed from the conflicting values. `state.resolve(max)` in the library,
+    and `ctx.state.resolve(max)` in an actor, call the function only if there are several values. From a shell:
 
     ```sh
     crdtmesh state update shops/price resolve 2 --type MVRegister
     ```
 
-    Two replicas that settle one conflict with the same function write the same value, and so end with one.
+    Two replicas that resolve one conflict with the same function write the same value, so a single value remains.
     """
 
     name: ClassVar[str] = "MVRegister"

@@ -38,10 +38,11 @@ class TwoPhaseSet(AddRemoveType):
     later:  A   add("k17")                   no effect
     ```
 
-    Use it for what is used up once: revoked keys, spent vouchers. If elements may be added again, use `ORSet`.
+    Use it for things that are used only once, such as revoked keys or spent vouchers. If elements may be added again,
+    use `ORSet`.
 
     - `add(element)`: adds the element, unless it was removed
-    - `remove(element)`: removes it permanently, whether or not it is in
+    - `remove(element)`: removes it permanently, even if it is absent
     - `reset()`: forgets the adds and removals it has seen; those concurrent with it survive
 
     Reads as the elements. Each removed element keeps its bytes and one dot until `reset` or until the key is removed;

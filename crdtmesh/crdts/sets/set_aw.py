@@ -37,9 +37,9 @@ class ORSet(KeyedDotsType):
     - `remove(element)`: removes the element; no effect if it is absent
     - `clear()`: removes all elements that it has seen
 
-    Reads as the elements, in the order of their canonical bytes. An element is in if and only if some add of it
-    happened that no removal has seen; so a `remove` or `clear` never removes an add that it has not seen, and an add
-    that has seen a removal brings the element back.
+    Reads as the elements, in the order of their canonical bytes. An element is present if and only if it has an add
+    that no removal has seen. So a `remove` or `clear` never removes an add that it has not seen, and an add that has
+    seen a removal brings the element back.
 
     Nothing is kept of a removed element. Removing the key does what `clear` does. If a removal should win, use `RWSet`.
     """
@@ -61,7 +61,7 @@ class ORSet(KeyedDotsType):
         return Delta(added, CausalContext.of_write(mutation.table, dot, dots_of(observed)))
 
     def contains(self, store: KeyedDots, element: PlainValue) -> bool:
-        """Whether an element is in the set, without reading the set out."""
+        """Returns whether an element is in the set, without decoding the set."""
         return values.encode(element) in store.keys
 
     def value(self, store: KeyedDots) -> tuple[PlainValue, ...]:

@@ -37,8 +37,8 @@ class GSet(KeyedDotsType):
     - `reset()`: removes all adds that it has seen
 
     Reads as the elements, in the order of their canonical bytes. No element can be removed individually, so adds never
-    conflict. An add concurrent with a `reset` survives it, and only that: nothing of what was reset comes back with it.
-    Removing the key does what `reset` does. To remove single elements, use `ORSet`.
+    conflict. An add concurrent with a `reset` survives, and restores none of the elements that were reset. Removing the
+    key does what `reset` does. To remove single elements, use `ORSet`.
     """
 
     name: ClassVar[str] = "GSet"

@@ -36,9 +36,9 @@ class RWSet(AddRemoveType):
     - `remove(element)`: removes the element, and wins over concurrent adds, even if the element was absent
     - `reset()`: forgets the adds and removals that it has seen
 
-    Reads as the elements, in the order of their canonical bytes. An element is in if it has a current add and no
-    current removal. An operation replaces what it has seen of its element, so a later add brings the element back, and
-    of concurrent ones the removal wins. `reset` removes nothing: an add concurrent with it survives.
+    Reads as the elements, in the order of their canonical bytes. An element is present if it has a current add and no
+    current removal. An operation replaces the earlier operations on its element that it has seen, so a later add
+    restores the element. `reset` does not act as a removal: an add concurrent with it survives.
 
     A removed element keeps its bytes and a dot until it is added again or reset. Removing the key does what `reset`
     does.

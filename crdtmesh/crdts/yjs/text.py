@@ -46,13 +46,13 @@ if TYPE_CHECKING:
     from crdtmesh.crdts.yjs.library.sequence import Sequence
 
 MERGED_COUNT: Final = 32
-"""Updates of one writer before they are merged: each merging sends what the writer has written, once more."""
+"""Minimum number of a writer's updates before they are merged. Each merge resends the merged content."""
 
 FULL_BYTES: Final = 16 * 1024
-"""A merged update of this size is not merged again. So a writer has at most about 16 KiB of small updates waiting."""
+"""A merged update of this size is not merged again, which bounds the data that later merges resend."""
 
 MERGED_BYTES_MAX: Final = 128 * 1024
-"""Largest merged update, most of it deletions by all."""
+"""Maximum size of a merged update. Such a large update consists mostly of the deletions of all writers."""
 
 _PIECE_BYTES: Final = 12
 """Approximate encoded size of a piece, excluding its update."""
@@ -61,7 +61,7 @@ _CLIENT_BITS: Final = 53
 
 
 class Home(NamedTuple):
-    """A text's name: the dot of its mark, ordered the same everywhere."""
+    """Identifies a text by the dot of its mark. The replica id makes the order the same on all nodes."""
 
     replica_id: bytes
     dot: Dot
@@ -71,8 +71,8 @@ class Piece(NamedTuple):
     """An update of a text, or its mark.
 
     Attributes:
-        home: the text.
-        update: of the library; empty for the mark.
+        home: the text that this piece belongs to.
+        update: the Yjs update, or empty for the mark.
     """
 
     home: Home
@@ -83,7 +83,7 @@ class Pieces:
     """DotFun⟨Piece⟩: a text, or a delta of one.
 
     Attributes:
-        live: the function itself; `mutate` and queries only read it.
+        live: maps each live dot to its piece. Only `absorb` changes it.
     """
 
     __slots__ = ("_ahead", "_home", "_sequence", "live")
@@ -91,8 +91,8 @@ class Pieces:
 
     def __init__(self, live: dict[Dot, Piece] | None = None) -> None:
         self.live: dict[Dot, Piece] = {} if live is None else live
-        # The library's document of the text `_home`, kept from one change to the next. A mutator changes it before its
-        # delta is absorbed; until then, or forever if the delta is dropped, it is ahead of `live` by one piece.
+        # Cached library document of the text `_home`. A mutator edits it before the delta is absorbed, so it contains
+        # one more piece than `live` (`_ahead`) until then, or permanently if the delta is dropped.
         self._sequence: Sequence | None = None
         self._home: Home | None = None
         self._ahead: tuple[Dot, Piece] | None = None
@@ -107,11 +107,11 @@ class Pieces:
 
     @property
     def home(self) -> Home | None:
-        """The text that is there."""
+        """The current text: the live mark with the smallest dot, or None if there is no mark."""
         return min((piece.home for piece in self.live.values() if not piece.update), default=None)
 
     def open(self, home: Home, client_id: int | None) -> "Sequence":
-        """The library's document of a text, for a writer or, with None, for a reader."""
+        """Returns the library document of a text, from the cache if possible. `client_id` is None for a reader."""
         known = self._sequence
         if known is not None and self._home == home and self._ahead is None and client_id in {None, known.client_id}:
             return known
@@ -127,7 +127,7 @@ class Pieces:
         self._ahead = dot, piece
 
     def absorb(self, context: CausalContext, delta: Delta["Pieces"]) -> bool:
-        """Join a delta in place; whether anything became different."""
+        """Joins a delta in place, and returns whether anything changed."""
         require_same_table(context, delta.context)
         live = self.live
         theirs = delta.store.live
@@ -180,13 +180,13 @@ class Text:
     one with the smaller dot is read; they are never mixed. So if two partitioned nodes both start writing into an empty
     text, only one version survives. Create the text on one node first.
 
-    For rich-text editors, use [YDocument](y_document.md): it holds formats, pictures and tables too, and its editors
-    keep their places.
+    For rich-text editors, use [YDocument](y_document.md): it holds formatting, pictures and tables too, and it
+    preserves the editors' cursor positions.
 
     Changing and reading texts needs the extra: `pip install 'crdtmesh[text]'`. A node without it keeps, joins,
     repairs and passes on texts like any other state, and reads them as null. Updates from peers are checked before
-    the library (pycrdt) gets them, with and without the extra: one that is not made of characters, or is beyond a
-    bound, is refused whole ([decision](../../decisions/crdts/texts-are-updates-under-dots.md)).
+    the library (pycrdt) gets them, with and without the extra: an update that contains anything but characters, or
+    exceeds a limit, is rejected ([decision](../../decisions/crdts/texts-are-updates-under-dots.md)).
 
     An edit becomes visible once its writer's earlier edits and its neighbouring characters have arrived. Replicas with
     the same edits read the same text, in whatever order the edits arrived.
@@ -203,7 +203,7 @@ class Text:
     }
 
     def bottom(self) -> Pieces:
-        """No text."""
+        """Returns a new empty store."""
         return Pieces()
 
     def is_bottom(self, store: Pieces) -> bool:
@@ -219,7 +219,7 @@ class Text:
         return Pieces(store.live.copy())
 
     def restrict(self, store: Pieces, keep: Callable[[Dot], bool]) -> Pieces:
-        """The pieces whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return Pieces({dot: piece for dot, piece in store.live.items() if keep(dot)})
 
     def join(self, a: Pieces, a_context: CausalContext, b: Pieces, b_context: CausalContext) -> Pieces:
@@ -228,14 +228,14 @@ class Text:
         return Pieces(join_dot_funs(a.live, a_context, b.live, b_context))
 
     def absorb(self, store: Pieces, context: CausalContext, delta: Delta[Pieces]) -> tuple[Pieces, Touched]:
-        """The join in place; O(pieces of the store or dots of the delta, whichever are fewer)."""
+        """Joins a delta in place, in O(min(pieces in the store, dots in the delta))."""
         return store, WHOLE if store.absorb(context, delta) else ()
 
     def mutate(self, store: Pieces, operation: Operation, mutation: Mutation) -> Delta[Pieces] | None:
-        """The delta of an operation; inserting and deleting nothing, and clearing no text, have none.
+        """Returns the delta of an operation, or None for an empty insert or deletion, or for clearing an empty store.
 
         Raises:
-            InvalidOperation: as everywhere, and where the text library is not installed.
+            InvalidOperation: the operation is invalid, or the text library is not installed.
         """
         require_operation(self.name, operation, self.operations)
         size = len(values.encode(tuple(operation.arguments)))
@@ -258,7 +258,7 @@ class Text:
         return Delta(Pieces(), CausalContext(mutation.table, (mutation.next_dot(), *store.live)))
 
     def _begun(self, store: Pieces, text: str, mutation: Mutation) -> Delta[Pieces]:
-        """A new text in place of all that is there."""
+        """Returns a delta that starts a new text and removes all observed pieces."""
         make = _library()
         mark = mutation.next_dot()
         home = Home(mutation.table.id_of(mutation.replica), mark)
@@ -299,7 +299,7 @@ class Text:
         return Delta(Pieces({dot: piece}), CausalContext(mutation.table, (dot, *superseded)))
 
     def stamp(self, store: Pieces) -> Stamp | None:
-        """None: this type has no stamps."""
+        """Returns None, because this type has no stamps."""
         return None
 
     def value(self, store: Pieces) -> str | None:
@@ -351,12 +351,13 @@ class Text:
 
 
 def client_id(replica_id: bytes, home: Home, edit: int = 0) -> int:
-    """The library's name for a writer of a text: another one for each replica id and each text.
+    """Returns the Yjs client id of a writer, which differs for each replica id and each text.
 
     Args:
-        replica_id: of the writer.
+        replica_id: the writer's replica id.
         home: the text.
-        edit: number of the edit's own dot, for one that can't go on under the usual name because earlier ones wait.
+        edit: if the usual client id cannot be used because some of its updates are pending, the number of the edit's
+            dot, which gives a fresh id.
     """
     named = replica_id + home.replica_id + n_of(home.dot).to_bytes(8, "big")
     if edit:
@@ -365,9 +366,10 @@ def client_id(replica_id: bytes, home: Home, edit: int = 0) -> int:
 
 
 def _merged(store: Pieces, home: Home, sequence: "Sequence", update: bytes, replica: int) -> tuple[list[Dot], bytes]:
-    """The pieces that an edit supersedes and adds where there are many.
+    """Merges the writer's earlier updates into an edit if that is worthwhile.
 
-    Pieces of texts that are gone are superseded too: nothing can make them show again.
+    Returns the dots to supersede and the update to store. The dots include the pieces of removed texts, which can never
+    become visible again.
     """
     marked = {piece.home for piece in store.live.values() if not piece.update}
     gone = [dot for dot, piece in store.live.items() if piece.home not in marked]
@@ -382,7 +384,7 @@ def _merged(store: Pieces, home: Home, sequence: "Sequence", update: bytes, repl
 
 
 def _own(store: Pieces, home: Home, replica: int) -> Iterator[tuple[Dot, bytes]]:
-    """The updates of a text that one replica wrote; few edits need them."""
+    """Lazily yields the updates of a text that one replica wrote. Most edits never iterate over them."""
     for dot, piece in store.live.items():
         if replica_of(dot) == replica and piece.update and piece.home == home:
             yield dot, piece.update

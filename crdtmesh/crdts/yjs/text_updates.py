@@ -17,37 +17,36 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.yjs.varint import read_varint
 
 CLOCK_MAX: Final = (1 << 31) - 1
-"""Greatest clock: the library counts with 32 bits, and a writer who types ten characters a second gets there in seven
-years."""
+"""Maximum clock. The library uses 32 bits, which last seven years at ten characters a second."""
 
 CLIENT_MAX: Final = (1 << 53) - 1
-"""Greatest client id, as `text.client_id` makes them."""
+"""Maximum client id. `text.client_id` generates ids of 53 bits."""
 
 INSERT_BYTES_MAX: Final = 240 * 1024
-"""Most that one operation inserts: the library works on an update in one go, while nothing else runs."""
+"""Maximum size of one insert. The library processes an update in a single call that blocks everything else."""
 
 UPDATE_BYTES_MAX: Final = INSERT_BYTES_MAX + 1024
-"""Largest update: the largest insert, and what the format puts around it."""
+"""Maximum size of an update: the largest insert plus the format's overhead."""
 
 _ROOT: Final = b"\x01\x04text"
-"""The parent of a block that has no neighbour: the root of this name."""
+"""The encoded parent of a block without neighbours: the root named "text"."""
 
 _GONE: Final = 0
 _DELETED: Final = 1
 _STRING: Final = 4
 _HAS_LEFT: Final = 0x80
 _HAS_RIGHT: Final = 0x40
-"""Kinds of blocks, and marks of the neighbours that an item names; all in a block's first byte."""
+"""Values in a block's first byte: the block kinds, and flags for the presence of a left and a right neighbour."""
 
 
 class Block(NamedTuple):
     """Consecutive characters, or placeholders for deleted characters.
 
     Attributes:
-        start: clock of the first.
-        end: clock after the last.
-        needs: the neighbours that it was put between, as client and clock.
-        data: its encoding.
+        start: clock of the first character.
+        end: clock after the last character.
+        needs: (client, clock) of the neighbours that the block was inserted between.
+        data: the encoded block.
     """
 
     start: int
@@ -57,11 +56,11 @@ class Block(NamedTuple):
 
 
 class Update(NamedTuple):
-    """An update, taken apart.
+    """A parsed update.
 
     Attributes:
-        runs: client to its blocks, each of which begins where the one before it ends.
-        deleted: client and the clocks that are deleted, the last one excluded.
+        runs: each client's blocks. Each block begins where the previous block ends.
+        deleted: the deleted ranges as (client, start clock, exclusive end clock).
     """
 
     runs: dict[int, list[Block]]
@@ -69,11 +68,12 @@ class Update(NamedTuple):
 
 
 def parse(data: bytes) -> Update:
-    """Take an update apart.
+    """Parses and validates an update.
 
     Raises:
-        CodecError: it is no update of a text, or beyond a bound.
-    Complexity: O(bytes); what it allocates is bounded by the bytes too.
+        CodecError: the bytes are not a valid text update, or exceed a limit.
+
+    Complexity: O(bytes) in time and memory.
     """
     if len(data) > UPDATE_BYTES_MAX:
         raise CodecError(f"expected an update of a text of at most {UPDATE_BYTES_MAX} bytes, got {len(data)}")
@@ -105,7 +105,7 @@ def parse(data: bytes) -> Update:
 
 
 def pack(runs: dict[int, list[Block]], deleted: list[tuple[int, int, int]]) -> bytes:
-    """The update of these blocks and deletions; see `Update`."""
+    """Encodes blocks and deletions as an update. The arguments are the fields of `Update`."""
     packed = bytearray(pack_number(len(runs)))
     for client, blocks in runs.items():
         for number in (len(blocks), client, blocks[0].start):
@@ -124,7 +124,7 @@ def pack(runs: dict[int, list[Block]], deleted: list[tuple[int, int, int]]) -> b
 
 
 def pack_number(number: int) -> bytes:
-    """A number in base 128 with the low digits first."""
+    """Encodes an unsigned varint: seven bits per byte, the low bits first."""
     if number < 0x80:
         return bytes((number,))
     packed = bytearray()
@@ -143,7 +143,7 @@ class _Reader:
         self.at = 0
 
     def number(self, most: int, *, least: int = 0) -> int:
-        """A number within bounds, in its shortest form."""
+        """Reads a varint, and checks that it is within the bounds and in its shortest form."""
         number, at = read_varint(self._data, self.at, 64, "an update of a text")
         is_padded = at - self.at > 1 and not self._data[at - 1]
         if is_padded or not least <= number <= most:
@@ -152,7 +152,7 @@ class _Reader:
         return number
 
     def block(self, client: int, clock: int) -> Block:
-        """The block of a client that begins at a clock."""
+        """Reads the next block, which belongs to `client` and begins at `clock`."""
         first = self.at
         if first >= len(self._data):
             raise CodecError("update of a text ends early")
@@ -188,7 +188,7 @@ class _Reader:
         return tuple(needs)
 
     def _string(self) -> int:
-        """Skip a text; the UTF-16 code units that it has."""
+        """Skips a string, and returns its length in UTF-16 code units."""
         size = self.number(len(self._data) - self.at, least=1)
         end = self.at + size
         if end > len(self._data):

@@ -41,10 +41,10 @@ from crdtmesh.crdts.yjs.yjs_rewriting import FULL_BYTES, Outline, outline, waste
 from crdtmesh.crdts.yjs.yjs_updates import ROOTS_MAX, Span, Update, pack, parse
 
 MERGED_COUNT: Final = 32
-"""Updates of one writer before they are merged: each merging sends what the writer has written, once more."""
+"""Minimum number of a writer's updates before they are merged. Each merge resends the merged content."""
 
 MERGED_BYTES_MAX: Final = 256 * 1024
-"""Most that is merged at once."""
+"""Maximum total size of the updates in one merge."""
 
 _PIECE_BYTES: Final = 12
 """Approximate encoded size of a piece, excluding its update."""
@@ -54,9 +54,9 @@ class Updates:
     """DotFun⟨Piece⟩: a document, or a delta of one.
 
     Attributes:
-        live: the function itself; `mutate` and queries only read it.
-        rewritten: how often an update came whose items hold in place of others that were there, under the same names.
-        edition: another object after each join that may have changed what the document reads as; copies share it.
+        live: maps each live dot to its piece. Only `absorb` changes it.
+        rewritten: number of joins that replaced existing items with different items under the same ids.
+        edition: a token that is replaced by each join that may change the document's value. Copies share it.
     """
 
     __slots__ = ("_coverage", "_news", "_outlines", "_value", "edition", "live", "rewritten")
@@ -66,12 +66,12 @@ class Updates:
         self.live: dict[Dot, Piece] = {} if live is None else live
         self.rewritten = 0
         self.edition = object()
-        # What is made of them when somebody asks. The first is kept up to date from then on.
+        # Caches that are built on demand. Once built, the coverage is updated incrementally.
         self._coverage: Coverage | None = None
         self._value: bytes | None = None
-        # A piece that was found to bring nothing but these news, until something is joined.
+        # The piece that `expect` announced, with its new items. The next join clears it.
         self._news: tuple[bytes, Update] | None = None
-        # By the first dot of an update, for `rewrite`.
+        # Cached outlines for `rewrite`, by the first dot of each update.
         self._outlines: dict[Dot, Outline] = {}
 
     def __eq__(self, other: object) -> bool:
@@ -83,12 +83,12 @@ class Updates:
         return f"Updates({self.live!r:.200})"
 
     def in_order(self) -> Iterator[Update]:
-        """The updates in the order that all nodes share."""
+        """Yields the parsed updates in an order that is the same on all nodes."""
         for _, update in updates_of(self.live):
             yield parse(update)
 
     def coverage(self) -> Coverage:
-        """The items that the updates name; from then on `rewritten` counts."""
+        """Returns the clock ranges that the updates cover. `rewritten` is counted only after this was called."""
         if self._coverage is None:
             self._coverage = Coverage(self.in_order())
         return self._coverage
@@ -106,7 +106,7 @@ class Updates:
         return [(dots, update) for dots in chosen if (update := put_together(self.live, dots)) is not None]
 
     def absorb(self, context: CausalContext, delta: Delta["Updates"]) -> bool:
-        """Join a delta in place; whether anything became different."""
+        """Joins a delta in place, and returns whether anything changed."""
         require_same_table(context, delta.context)
         live, theirs = self.live, delta.store.live
         added = {
@@ -114,7 +114,7 @@ class Updates:
             for dot, piece in theirs.items()
             if (dot not in context if (ours := live.get(dot)) is None else ours < piece)
         }
-        is_all_live = len(delta.context) == len(theirs)  # what people write, nearly always
+        is_all_live = len(delta.context) == len(theirs)  # the common case: an edit that supersedes nothing
         removed = [] if is_all_live else [dot for dot in spoken_dots(live, delta.context) if dot not in theirs]
         if not (added or removed):
             return False
@@ -137,7 +137,7 @@ class Updates:
         self._news = data, update
 
     def _takes_news(self, added: Mapping[Dot, Piece], removed: Sequence[Dot]) -> bool:
-        """Keeps the coverage up to date with a piece that brings nothing but news, as what people write does."""
+        """Fast path for a delta whose single piece has only new items. Updates the coverage and returns True if so."""
         coverage, expected, self._news = self._coverage, self._news, None
         if coverage is None or len(added) != 1:
             return False
@@ -156,16 +156,17 @@ class Updates:
     def _look_at(
         self, added: Mapping[Dot, Piece], removed: Sequence[Dot], edition: object
     ) -> Callable[[], bool] | None:
-        """Keeps the coverage up to date with pieces that come and go, and the edition if they change nothing.
+        """Updates the coverage for added and removed pieces, and restores `edition` if the value is unchanged.
 
         Returns:
-            What says, when they have, whether items hold in place of others; None where none can.
+            A function to call after `live` is updated, which returns whether existing items were replaced by different
+            ones. None if no replacement is possible or the coverage is unavailable.
         """
         coverage, self._coverage = self._coverage, None
         news = None if coverage is None else _whole(added)
         if coverage is None or news is None:
             return None
-        if not removed and not any(map(coverage.meets, news)):  # what people write, nearly always
+        if not removed and not any(map(coverage.meets, news)):  # the common case: ordinary edits
             if all(map(coverage.has, news)):
                 self.edition = edition
             for update in news:
@@ -194,7 +195,7 @@ class Updates:
 
             return has_replaced
         if {*map(replica_of, removed)} <= {*map(replica_of, added)}:
-            is_changed = False  # a writer that merges its own updates, or nothing but news
+            is_changed = False  # a writer merged its own updates, or only added items
         else:
             is_changed = contradiction(gathered(gone), gathered(news)) is not None
         if self._coverage is not None and brings_nothing and not is_changed:
@@ -202,7 +203,7 @@ class Updates:
         return (lambda: True) if is_changed else None
 
     def _about(self, items: Coverage) -> Update:
-        """All updates that name some items, as one."""
+        """Returns the union of all updates that contain any of the given items."""
         found = []
         for dots in groups_of(self.live):
             known = self._outline(dots)
@@ -211,7 +212,7 @@ class Updates:
         return gathered(map(parse, found))
 
     def _outline(self, dots: Sequence[Dot]) -> Outline | None:
-        """The outline of the update of some dots; None if they make none."""
+        """Returns the cached outline of the update stored under `dots`, or None if the parts are not a valid update."""
         known = self._outlines.get(dots[0])
         if known is None:
             update = put_together(self.live, dots)
@@ -230,22 +231,23 @@ class YDocument:
     editor at B   types ", eggs" after it ──┘
     ```
 
-    - `merge(update)`: takes in an update of Yjs, version 1; one that brings nothing has no effect
+    - `merge(update)`: applies a Yjs update (version 1); no effect if the document already contains it
     - `clear()`: removes the whole document
     - `rewrite()`: compacts the stored updates without changing the content. Nodes do this automatically
 
-    It reads as bytes: one update with the whole document, which `Y.applyUpdate` and its relatives take; `0000` when
-    it is empty. Equal documents read as equal bytes on all nodes.
+    It reads as bytes: one update with the whole document, which you can pass to `Y.applyUpdate` or its equivalent;
+    `0000` when it is empty. Equal documents read as equal bytes on all nodes.
 
     Nothing that editors write concurrently is lost; Yjs's rules decide the order. If two editors use the same client
     id, Yjs alone would diverge permanently. Here the update with the smaller replica id wins on all nodes, and a node
-    refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and shows when
-    they come. `clear` removes what it has seen; an editor that still has the document open brings it back.
+    refuses an update that contradicts what it has. An update whose predecessors are missing is kept, and becomes
+    visible when they arrive. `clear` removes what it has seen; an editor that still has the document open brings it
+    back.
 
-    An update has less than 8 MiB, a document 64 MiB or [what the settings say](../settings.md), and 4,096 names of
+    An update must be smaller than 8 MiB. A document can have 64 MiB ([configurable](../settings.md)) and 4,096 named
     texts, maps and arrays; anything larger is rejected. A node reads a document of 10 MiB in some 20 ms. It writes only
-    the changed parts to disk. Nodes merge updates, so that a document takes about what a library writes for it. Each
-    deletion leaves a permanent tombstone of a few bytes.
+    the changed parts to disk. Nodes merge updates, so that a document is about as large as a Yjs library's encoding of
+    it. Each deletion leaves a permanent tombstone of a few bytes.
 
     Use [Text](text.md) for plain text that actors and commands edit by index, and `YDocument` for editors. No key of an
     `ORMap`, `UWMap` or `RWMap` can hold one.
@@ -258,7 +260,7 @@ class YDocument:
     operations: Final[Mapping[str, tuple[str, ...]]] = {"merge": ("update",), "clear": (), "rewrite": ()}
 
     def bottom(self) -> Updates:
-        """No document."""
+        """Returns a new empty store."""
         return Updates()
 
     def is_bottom(self, store: Updates) -> bool:
@@ -277,7 +279,7 @@ class YDocument:
         return copied
 
     def restrict(self, store: Updates, keep: Callable[[Dot], bool]) -> Updates:
-        """The updates whose dot is to be kept."""
+        """Returns a new store with only the dots for which `keep` returns True."""
         return Updates({dot: update for dot, update in store.live.items() if keep(dot)})
 
     def join(self, a: Updates, a_context: CausalContext, b: Updates, b_context: CausalContext) -> Updates:
@@ -286,22 +288,22 @@ class YDocument:
         return Updates(join_dot_funs(a.live, a_context, b.live, b_context))
 
     def absorb(self, store: Updates, context: CausalContext, delta: Delta[Updates]) -> tuple[Updates, Touched]:
-        """The join in place; O(updates of the store or dots of the delta, whichever are fewer)."""
+        """Joins a delta in place, in O(min(updates in the store, dots in the delta))."""
         return store, WHOLE if store.absorb(context, delta) else ()
 
     def mutate(self, store: Updates, operation: Operation, mutation: Mutation) -> Delta[Updates] | None:
-        """The delta of an operation; merging what is there already, and clearing nothing, have none."""
+        """Returns the delta of an operation, or None for merging a known update or clearing an empty document."""
         require_operation(self.name, operation, self.operations)
         if operation.name == "merge":
             data, update = _read(operation)
-            if store.coverage().goes_on(update):  # what people write, nearly always
+            if store.coverage().goes_on(update):  # the common case: an edit with only new items
                 superseded, data = _merged(store, mutation, data)
                 store.expect(data, update)
                 return _written([data], superseded, mutation)
         return self.mutate_all(store, (operation,), mutation)
 
     def mutate_all(self, store: Updates, operations: Sequence[Operation], mutation: Mutation) -> Delta[Updates] | None:
-        """The delta of several operations; what they merge is one update."""
+        """Returns the joined delta of several operations. Their small updates are combined into one update."""
         for operation in operations:
             require_operation(self.name, operation, self.operations)
         edits = [operation for operation in operations if operation.name != "rewrite"]
@@ -324,7 +326,7 @@ class YDocument:
         return _written(pieces, superseded, mutation)
 
     def _rewritten(self, store: Updates, mutation: Mutation) -> Delta[Updates] | None:
-        """Some updates as one, where that saves enough."""
+        """Returns a delta that compacts several updates into one, or None if that would save too little."""
         found = store.wasteful({} if mutation.keeps_deleted else store.coverage().deleted)
         if not found:
             return None
@@ -332,7 +334,7 @@ class YDocument:
         return _written([update], [dot for dots, _ in found for dot in dots], mutation)
 
     def stamp(self, store: Updates) -> Stamp | None:
-        """None: this type has no stamps."""
+        """Returns None, because this type has no stamps."""
         return None
 
     def value(self, store: Updates) -> bytes:
@@ -344,7 +346,7 @@ class YDocument:
         write_dot_fun(store.live, writer, lambda piece: writer.binary(piece.update))
 
     def decode(self, reader: Reader) -> Updates:
-        """Read updates, each of which is checked."""
+        """Reads and validates the updates."""
 
         def read(dot: Dot) -> Piece:
             update = reader.binary()
@@ -355,13 +357,13 @@ class YDocument:
 
 
 def news(store: Updates, old: Updates) -> bytes:
-    """The changes between an older state of a document and this one, as one update: all of it if the older is empty."""
+    """Returns the updates that are in `store` but not in its older state `old`, combined into one update."""
     fresh = [update for _, update in updates_of({dot: store.live[dot] for dot in store.live.keys() - old.live.keys()})]
     return fresh[0] if len(fresh) == 1 else pack(gathered(map(parse, fresh)))
 
 
 def _whole(pieces: Mapping[Dot, Piece]) -> list[Update] | None:
-    """The updates that pieces make, which came or went together; None if parts of some are elsewhere."""
+    """Reassembles and parses the updates in `pieces`. Returns None if any update is incomplete or invalid."""
     found = [*updates_of(pieces)]
     return [parse(update) for _, update in found] if len(pieces) == sum(len(dots) for dots, _ in found) else None
 
@@ -375,13 +377,13 @@ def _written(updates: Iterable[bytes], superseded: Sequence[Dot], mutation: Muta
 
 
 def _together_anew(store: Updates, updates: Iterable[bytes], mutation: Mutation) -> bytes:
-    """Some updates of a document as one, without deleted contents unless the holder keeps these."""
+    """Combines updates into one, and drops deleted content unless `mutation.keeps_deleted` is set."""
     both = gathered(map(parse, updates))
     return pack(both if mutation.keeps_deleted else condensed(both, store.coverage().deleted))
 
 
 def _read(operation: Operation) -> tuple[bytes, Update]:
-    """The update of a `merge`, checked."""
+    """Validates the argument of a `merge`, and returns its bytes and the parsed update."""
     [given] = operation.arguments
     if not isinstance(given, bytes | bytearray | memoryview):
         raise InvalidOperation(f"YDocument.merge takes the bytes of an update of Yjs, got {shorten(given)}")
@@ -395,10 +397,10 @@ def _read(operation: Operation) -> tuple[bytes, Update]:
 
 
 def _news(store: Updates, given: list[tuple[bytes, Update]]) -> list[tuple[bytes, Update]]:
-    """Those updates that bring something to a document.
+    """Returns the given updates that add something to the document.
 
     Raises:
-        InvalidOperation: one has other items than the document, under names that are taken.
+        InvalidOperation: an update reuses existing item ids for different items, or there are too many roots.
     """
     known = store.coverage()
     news: list[tuple[bytes, Update]] = []
@@ -417,7 +419,10 @@ def _news(store: Updates, given: list[tuple[bytes, Update]]) -> list[tuple[bytes
 
 
 def _compare(store: Updates, update: Update) -> None:
-    """Compare an update with the pieces of a document, the small ones first: editors send back what they just got."""
+    """Raises `InvalidOperation` if an update contradicts the document.
+
+    Small pieces are compared first, because editors often send back the edits that they just received.
+    """
     seen, items = Coverage(), Update(update.runs, {})
     parts = {dot: piece for dot, piece in store.live.items() if is_part(piece.update)}
     small = sorted((piece.update for dot, piece in store.live.items() if dot not in parts), key=len)
@@ -431,7 +436,7 @@ def _compare(store: Updates, update: Update) -> None:
 
 
 def _together(news: list[tuple[bytes, Update]]) -> list[bytes]:
-    """Updates, the small ones as one."""
+    """Combines the small updates into one, and returns it followed by the large updates."""
     large = [data for data, _ in news if len(data) > FULL_BYTES]
     small = [(data, update) for data, update in news if len(data) <= FULL_BYTES]
     if len(small) > 1:
@@ -449,7 +454,10 @@ def _require_agreement(document: Update, update: Update) -> None:
 
 
 def _merged(store: Updates, mutation: Mutation, data: bytes) -> tuple[list[Dot], bytes]:
-    """The updates of a replica that its next one supersedes where there are many, and that one with all of them."""
+    """Merges the local replica's small updates into its new update, if there are enough of them.
+
+    Returns the dots to supersede and the update to store.
+    """
     if len(store.live) < MERGED_COUNT or len(store.live) % 8:
         return [], data
     own = sorted((len(piece.update), dot) for dot, piece in store.live.items() if replica_of(dot) == mutation.replica)

@@ -12,11 +12,11 @@ _LAST: Final = itemgetter(1)
 
 
 class Coverage:
-    """The clocks of each client that some updates speak of, those included that wait for others.
+    """The clock ranges that a set of updates inserts and deletes, including updates with missing dependencies.
 
     Attributes:
-        deleted: client to what is deleted of it, in order and apart.
-        roots: names of roots, as encoded.
+        deleted: each client's deleted ranges, sorted and disjoint.
+        roots: the encoded names of the root types.
     """
 
     __slots__ = ("_written", "deleted", "roots")
@@ -29,7 +29,7 @@ class Coverage:
             self.add(update)
 
     def add(self, update: Update) -> None:
-        """Take an update in. Complexity: O(update · log of the spans)."""
+        """Adds an update's ranges and roots. Complexity: O(update · log of the spans)."""
         for client, blocks in update.runs.items():
             spans = self._written.setdefault(client, [])
             for start, end in rows(blocks):
@@ -43,10 +43,10 @@ class Coverage:
                 put(spans, start, end)
 
     def meets(self, update: Update) -> bool:
-        """Whether some of the items of an update are there."""
+        """Returns whether any item of an update is already covered."""
         for client, blocks in update.runs.items():
             known = self._written.get(client)
-            # Nearly always somebody goes on behind all that they have written.
+            # Most updates start after all known items of their client, so check that first.
             if known and blocks[0].start < known[-1][1] and meet({client: rows(blocks)}, self._written):
                 return True
         return False
@@ -63,11 +63,11 @@ class Coverage:
         return bool(update.runs)
 
     def touches(self, written: Mapping[int, Iterable[Span]]) -> bool:
-        """Whether some items are there, given as the clocks of each client."""
+        """Returns whether any of the given clock ranges, by client, overlaps a covered item."""
         return meet(written, self._written)
 
     def clashes(self, update: Update, but: "Coverage") -> bool:
-        """Whether some of the items of an update are there, others than those that `but` has."""
+        """Returns whether any item of an update is covered here but not by `but`."""
         return any(
             outside(self._written.get(client, ()), *span) != [span]
             for client, blocks in update.runs.items()
@@ -76,7 +76,7 @@ class Coverage:
         )
 
     def has(self, update: Update) -> bool:
-        """Whether an update brings nothing."""
+        """Returns whether all items and deletions of an update are already covered."""
         return all(
             not outside(mine.get(client, ()), start, end)
             for mine, theirs in (
@@ -89,7 +89,7 @@ class Coverage:
 
 
 def rows(blocks: Iterable[Block]) -> list[Span]:
-    """The clocks of a client's blocks, those together that follow each other."""
+    """Returns the clock ranges of one client's blocks, with adjacent ranges merged."""
     found: list[Span] = []
     for block in blocks:
         if found and found[-1][1] == block.start:
@@ -100,7 +100,7 @@ def rows(blocks: Iterable[Block]) -> list[Span]:
 
 
 def meet(written: Mapping[int, Iterable[Span]], others: Mapping[int, Sequence[Span]]) -> bool:
-    """Whether some clocks are among others, which are in order and apart."""
+    """Returns whether any range in `written` overlaps `others`, whose ranges must be sorted and disjoint."""
     return any(
         outside(others[client], start, end) != [(start, end)]
         for client, spans in written.items()
@@ -110,7 +110,7 @@ def meet(written: Mapping[int, Iterable[Span]], others: Mapping[int, Sequence[Sp
 
 
 def put(spans: list[Span], start: int, end: int) -> None:
-    """Add clocks to spans that are in order and apart."""
+    """Adds the range [start, end) to sorted, disjoint spans, in place."""
     if not spans or start > spans[-1][1]:
         spans.append((start, end))
         return
@@ -125,7 +125,7 @@ def put(spans: list[Span], start: int, end: int) -> None:
 
 
 def outside(spans: Sequence[Span], start: int, end: int) -> list[Span]:
-    """Of some clocks those that are in none of the spans, which are in order and apart."""
+    """Returns the parts of [start, end) that no span covers. The spans must be sorted and disjoint."""
     found = []
     for first, last in spans[max(bisect_right(spans, start, key=_FIRST) - 1, 0) :]:
         if first >= end:

@@ -27,7 +27,7 @@ from crdtmesh.crdts.yjs.yjs_reader import ANY, DELETED, STRING, TYPE, ContentRea
 from crdtmesh.crdts.yjs.yjs_updates import GC, ROOTS_MAX, SLICED, Block, Place, Span, Update, cut, pack, parse
 
 EMPTY: Final = b"\x00\x00"
-"""The update that brings nothing."""
+"""The empty update."""
 
 _BLOCK_BYTES: Final = 10
 """Approximate size of a block, excluding its content."""
@@ -36,7 +36,7 @@ _START: Final = attrgetter("start")
 
 
 def merged(updates: Iterable[Update]) -> Update:
-    """The document that updates make, those first that hold where two differ. Its blocks have no gaps."""
+    """Merges updates into a document, omitting items with missing dependencies. Earlier updates win conflicts."""
     both = gathered(updates)
     document = _Document(both.deleted)
     document.take_in(both.runs)
@@ -44,7 +44,7 @@ def merged(updates: Iterable[Update]) -> Update:
 
 
 def gathered(updates: Iterable[Update]) -> Update:
-    """All that updates bring, as one; those first that hold where two differ. There may be gaps."""
+    """Returns the union of updates, which may have gaps. If two items have the same id, the earlier update wins."""
     runs: dict[int, list[Block]] = {}
     deleted: dict[int, list[Span]] = {}
     for update in updates:
@@ -66,10 +66,12 @@ def gathered(updates: Iterable[Update]) -> Update:
 
 
 def split(update: bytes, size_bytes: int = 1024 * 1024) -> list[bytes]:
-    """An update as several, each of about a size as long as no single value is larger: the mesh takes 8 MiB at once.
+    """Splits an update into updates of about `size_bytes`, because the mesh accepts at most 8 MiB at once.
+
+    A single value that is larger than `size_bytes` is not split.
 
     Raises:
-        CodecError: it is no update, or has more names of roots than a document may have.
+        CodecError: the update is malformed, or has too many named roots.
     """
     if len(update) <= size_bytes:
         return [update]
@@ -102,7 +104,7 @@ def _pieces(client: int, block: Block, size_bytes: int) -> Iterator[Block]:
 
 
 def condensed(update: Update, deleted: Mapping[int, Sequence[Span]]) -> Update:
-    """An update without the contents of what is deleted, by itself or by others."""
+    """Returns an update without the content of items that it or `deleted` marks as deleted."""
     runs = {}
     for client, blocks in update.runs.items():
         spans = union((*update.deleted.get(client, ()), *deleted.get(client, ())))
@@ -137,7 +139,7 @@ def contradiction(document: Update, update: Update) -> int | None:
 
 
 def _outline(block: Block) -> object:
-    """What is the same for an item in every library; None for a place without content."""
+    """Returns the fields of a block that all libraries encode identically, or None if its content is deleted."""
     kind = block.kind & 0x1F
     if kind in {GC, DELETED}:
         return None
@@ -145,7 +147,7 @@ def _outline(block: Block) -> object:
 
 
 def union(spans: Iterable[Span]) -> list[Span]:
-    """Spans in order, without those that overlap or touch."""
+    """Returns the spans sorted, with overlapping and adjacent spans merged."""
     joined: list[Span] = []
     for start, end in sorted(spans):
         if joined and start <= joined[-1][1]:
@@ -156,10 +158,10 @@ def union(spans: Iterable[Span]) -> list[Span]:
 
 
 def state_vector(update: bytes) -> bytes:
-    """How far each client's items are in a document, in the encoding of Yjs: what a first sync message has.
+    """Returns the Yjs state vector of a document, as sent in sync step 1: each client's next clock.
 
     Raises:
-        CodecError: it is no update.
+        CodecError: the update is malformed.
     """
     ends = {client: blocks[-1].end for client, blocks in parse(update).runs.items()}
     numbers = [len(ends), *(number for client in sorted(ends, reverse=True) for number in (client, ends[client]))]
@@ -167,10 +169,10 @@ def state_vector(update: bytes) -> bytes:
 
 
 def difference(update: bytes, state: bytes) -> bytes:
-    """What a document has beyond a state vector, with all that is deleted: the answer to a first sync message.
+    """Returns a document's items beyond a state vector, with all its deletions, as sent in sync step 2.
 
     Raises:
-        CodecError: one of them is malformed.
+        CodecError: the update or the state vector is malformed.
     """
     known, whole = clocks(state), parse(update)
     runs = {
@@ -185,10 +187,10 @@ def difference(update: bytes, state: bytes) -> bytes:
 
 
 def clocks(state: bytes) -> dict[int, int]:
-    """A state vector, as client to clock.
+    """Parses a state vector into a map from client to clock.
 
     Raises:
-        CodecError: it is none.
+        CodecError: the state vector is malformed.
     """
     reader = ContentReader(state)
     known = {reader.number(CLIENT_MAX): reader.number(CLOCK_MAX) for _ in range(reader.number(len(state)))}
@@ -198,7 +200,7 @@ def clocks(state: bytes) -> dict[int, int]:
 
 
 def _filled(client: int, known: list[Block], blocks: list[Block]) -> list[Block]:
-    """Blocks of a client, with what others have where these have none."""
+    """Returns the `known` blocks of a client, with their gaps filled from `blocks`."""
     filled: list[Block] = []
     at = 0
     for block in blocks:
@@ -215,7 +217,7 @@ def _filled(client: int, known: list[Block], blocks: list[Block]) -> list[Block]
 
 
 def _joined(client: int, blocks: Iterable[Block]) -> list[Block]:
-    """Blocks of a client, with those as one that go on with each other."""
+    """Returns a client's blocks, merging each block that continues the previous block into it."""
     runs: list[_Run] = []
     for block in blocks:
         if not runs or not runs[-1].joins(client, block):
@@ -224,7 +226,7 @@ def _joined(client: int, blocks: Iterable[Block]) -> list[Block]:
 
 
 def _parts(client: int, block: Block, deleted: Sequence[Span]) -> Iterator[tuple[Block, bool]]:
-    """A block in parts that are deleted or not."""
+    """Splits a block at the bounds of the deleted ranges, and yields each part with whether it is deleted."""
     start = block.start
     while start < block.end:
         at = bisect_right(deleted, (start, CLOCK_MAX + 1)) - 1
@@ -238,12 +240,12 @@ def _parts(client: int, block: Block, deleted: Sequence[Span]) -> Iterator[tuple
 
 
 def _emptied(part: Block) -> Block:
-    """A place whose content is deleted."""
+    """Returns a block with its content removed and its kind set to `DELETED`."""
     return part._replace(kind=part.kind & ~0x1F | DELETED, content=b"")
 
 
 class _Run:
-    """Blocks that became one: the first of them, its end, and the contents."""
+    """Accumulates consecutive blocks into one block."""
 
     __slots__ = ("contents", "end", "first")
 
@@ -253,7 +255,7 @@ class _Run:
         self.contents = [block.content]
 
     def joins(self, client: int, block: Block) -> bool:
-        """Whether a block goes on with this one, as if it had been written in one go; then it is taken in."""
+        """Appends a block if it directly continues this run, and returns whether it did."""
         kind = block.kind
         if kind != self.first.kind & 0x1F or kind not in SLICED or block.start != self.end:
             return False
@@ -264,25 +266,25 @@ class _Run:
         return True
 
     def block(self) -> Block:
-        """All of it."""
+        """Returns the run as one block."""
         if len(self.contents) == 1:
             return self.first
         return self.first._replace(end=self.end, content=b"".join(self.contents))
 
 
 class _Document:
-    """A document that is put together, items after what they lean on."""
+    """Assembles a document by adding each item after its dependencies."""
 
     def __init__(self, deleted: dict[int, list[Span]]) -> None:
         self._deleted = deleted
         self._clocks: dict[int, int] = {}
         self._runs: dict[int, list[Block]] = {}
-        # Types that others can be in, and places that nobody can lean on.
+        # `_types` has the items that can be parents. `_gone` has the garbage-collected ranges of each client.
         self._types: set[Place] = set()
         self._gone: dict[int, list[Span]] = {}
 
     def take_in(self, chosen: dict[int, list[Block]]) -> None:
-        """Take in blocks, of each client up to the first that leans on what is not there."""
+        """Adds each client's blocks, up to the first block with a dependency that is missing from all of them."""
         places = dict.fromkeys(chosen, 0)
         waiting: dict[int, list[tuple[int, int]]] = {}
         going = sorted(chosen)
@@ -302,7 +304,7 @@ class _Document:
                 going.append(heappop(others)[1])
 
     def finish(self) -> Update:
-        """The document."""
+        """Returns the assembled document as one update."""
         runs = {client: _joined(client, blocks) for client, blocks in self._runs.items()}
         deleted = {}
         for client, end in self._clocks.items():
@@ -335,7 +337,7 @@ class _Document:
         self._runs.setdefault(client, []).append(part)
 
     def _is_gone(self, part: Block) -> bool:
-        """Whether a part's parent or neighbour is gone."""
+        """Returns whether a part's parent is not a live type, or one of its neighbours is garbage-collected."""
         if part.item is not None:
             return part.item not in self._types
         for place in (part.left, part.right):

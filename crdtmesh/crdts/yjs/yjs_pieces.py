@@ -14,10 +14,10 @@ from crdtmesh.crdts.yjs.yjs_reader import ContentReader
 from crdtmesh.crdts.yjs.yjs_updates import parse
 
 PIECE_BYTES_MAX: Final = 256 * 1024
-"""So much is written, and sent, at once. Versions that don't know documents open up to 4 MiB under one dot."""
+"""Maximum size of a piece, the unit of writing and sending. Versions without documents accept 4 MiB per dot."""
 
 _PART: Final = b"\x80\x00"
-"""How a part begins: a zero in two bytes, which no library writes, and no update may begin with."""
+"""The prefix of a part: a zero padded to two bytes. No library writes it, and no update may start with it."""
 
 _PARTS_MAX: Final = 1 << 16
 
@@ -26,7 +26,7 @@ _ROOM: Final = PIECE_BYTES_MAX - 16
 
 
 class Piece(NamedTuple):
-    """What is under a dot, and the replica id of the dot, by which all nodes order updates alike."""
+    """The payload of a dot, with the dot's replica id, which gives updates the same order on all nodes."""
 
     writer: bytes
     update: bytes
@@ -38,7 +38,7 @@ def is_part(data: bytes) -> bool:
 
 
 def cut_up(update: bytes) -> list[bytes]:
-    """An update as pieces, for dots that follow each other."""
+    """Splits an update into pieces, which must be stored under consecutive dots."""
     if len(update) <= PIECE_BYTES_MAX:
         return [update]
     parts = [update[start : start + _ROOM] for start in range(0, len(update), _ROOM)]
@@ -47,10 +47,10 @@ def cut_up(update: bytes) -> list[bytes]:
 
 
 def check(data: bytes) -> None:
-    """Refuse what is no piece. Whether parts make an update shows when all are there.
+    """Validates a piece. For a part, only the header is checked; the update is checked once it is complete.
 
     Raises:
-        CodecError: it is none.
+        CodecError: the piece is malformed.
     """
     if is_part(data):
         _read_part(data)
@@ -59,8 +59,8 @@ def check(data: bytes) -> None:
 
 
 def updates_of(live: Mapping[Dot, Piece]) -> Iterator[tuple[list[Dot], bytes]]:
-    """The updates that pieces make, each with its dots, in the order that all nodes share."""
-    if len(live) == 1:  # what somebody has just written; a part never makes an update alone
+    """Yields (dots, update) for each complete and valid update, in an order that is the same on all nodes."""
+    if len(live) == 1:  # fast path for a single edit; one part alone is never a complete update
         [(dot, piece)] = live.items()
         if not is_part(piece.update):
             yield [dot], piece.update
@@ -72,7 +72,7 @@ def updates_of(live: Mapping[Dot, Piece]) -> Iterator[tuple[list[Dot], bytes]]:
 
 
 def groups_of(live: Mapping[Dot, Piece]) -> Iterator[list[Dot]]:
-    """The dots of each update of which all parts are there, in the order that all nodes share."""
+    """Yields the dots of each update whose parts have all arrived, in an order that is the same on all nodes."""
     dots: list[Dot] = []
     for _, _, dot in sorted((piece.writer, n_of(dot), dot) for dot, piece in live.items()):
         data = live[dot].update
@@ -90,7 +90,7 @@ def groups_of(live: Mapping[Dot, Piece]) -> Iterator[list[Dot]]:
 
 
 def put_together(live: Mapping[Dot, Piece], dots: Sequence[Dot]) -> bytes | None:
-    """The update of some dots; None if its parts make none."""
+    """Reassembles the update stored under `dots`. Returns None if the parts do not form a valid update."""
     if len(dots) == 1:
         return live[dots[0]].update
     parts = [live[dot].update for dot in dots]
@@ -99,7 +99,7 @@ def put_together(live: Mapping[Dot, Piece], dots: Sequence[Dot]) -> bytes | None
 
 
 def _read_part(data: bytes) -> tuple[int, int, int]:
-    """How many parts there are, which one this is, and where its content begins."""
+    """Parses a part's header into (number of parts, index of this part, offset of its content)."""
     reader = ContentReader(data)
     reader.at = len(_PART)
     count = reader.number(_PARTS_MAX, least=2)

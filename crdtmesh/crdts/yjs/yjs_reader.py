@@ -19,16 +19,20 @@ FORMAT: Final = 6
 TYPE: Final = 7
 ANY: Final = 8
 DOCUMENT: Final = 9
-"""What an item may hold, by the numbers of the format; the first is a place whose content is gone.
+"""The content kinds of an item, as numbered by the Yjs format. `DELETED` is a placeholder without content.
 
-Number 2, values as Yjs wrote them before version 13, is refused: libraries differ in how they read it."""
+Kind 2, which Yjs used for values before version 13, is rejected because libraries read it differently.
+"""
 
 DEPTH_MAX: Final = 100
-"""Containers within containers: what parsers of JSON take at the least."""
+"""Maximum nesting depth of containers. JSON parsers accept at least this depth."""
 
 _NAMED_TYPES: Final = frozenset({3})
 _TYPES: Final = frozenset({0, 1, 2, 3, 4, 6})
-"""Array, map, text, XML element (which has a name), fragment and text. Hooks, 5, are in no library but the first."""
+"""The nested types: array, map, text, XML element (which has a name), XML fragment and XML text.
+
+Type 5, the XML hook, is rejected because only the original Yjs library supports it.
+"""
 
 _FIXED: Final = {127: 0, 126: 0, 124: 4, 123: 8, 122: 8, 121: 0, 120: 0}
 _INTEGER: Final = 125
@@ -36,15 +40,15 @@ _TEXT: Final = 119
 _OBJECT: Final = 118
 _LIST: Final = 117
 _BYTES: Final = 116
-"""Values by their first byte; undefined, null, numbers, false and true with the count of the bytes that follow."""
+"""Type tags of values. `_FIXED` maps the tags of undefined, null, numbers and booleans to their payload sizes."""
 
 
 class ContentReader:
-    """Reads bytes from their beginning; every method raises `CodecError` for what it did not expect.
+    """Reads bytes sequentially. Every method raises `CodecError` on unexpected input.
 
     Attributes:
-        data: what is read.
-        at: how far it is read.
+        data: the input.
+        at: the offset of the next byte.
     """
 
     __slots__ = ("at", "data")
@@ -54,7 +58,7 @@ class ContentReader:
         self.at = 0
 
     def byte(self) -> int:
-        """One byte."""
+        """Reads one byte."""
         at = self.at
         if at >= len(self.data):
             raise CodecError("update of a document ends early")
@@ -62,9 +66,9 @@ class ContentReader:
         return self.data[at]
 
     def number(self, most: int, *, least: int = 0) -> int:
-        """A number in base 128 with the low digits first, within closed bounds."""
+        """Reads an unsigned varint between `least` and `most`, inclusive."""
         data, at = self.data, self.at
-        if at < len(data) and least <= (number := data[at]) <= most and number < 0x80:  # nearly all
+        if at < len(data) and least <= (number := data[at]) <= most and number < 0x80:  # the common case
             self.at = at + 1
             return number
         number, at = read_varint(data, at, 63, "an update of a document")
@@ -79,13 +83,16 @@ class ContentReader:
         return self._skip(size)
 
     def text(self) -> bytes:
-        """A text, as UTF-8."""
+        """Reads a string, validates it, and returns its UTF-8 bytes."""
         encoded = self.binary()
         _decoded(encoded)
         return encoded
 
     def content(self, kind: int) -> tuple[int, bytes]:
-        """What an item holds: how many clocks it takes, and its encoding, without a count where it may be cut."""
+        """Reads an item's content, and returns its length in clocks and its bytes.
+
+        For the kinds that can be split, the bytes exclude the length prefix.
+        """
         if kind == DELETED:
             return self.number(1 << 62), b""
         if kind == STRING:
@@ -98,7 +105,7 @@ class ContentReader:
         return length, self.data[first : self.at]
 
     def _element(self, kind: int) -> None:
-        """Skip what takes one clock."""
+        """Validates and skips one element of content, which has a length of one clock."""
         if kind == ANY:
             self._value(0)
         elif kind == BINARY:
@@ -123,11 +130,11 @@ class ContentReader:
             raise CodecError(f"expected an item of Yjs in a document's update, got one of kind {kind}")
 
     def part(self, kind: int, start: int, end: int) -> bytes:
-        """Of a content that may be cut, as `content` gives it, the part for some of its clocks."""
+        """Returns the bytes for the relative clocks [start, end). `data` must be splittable bytes from `content`."""
         if kind == STRING:
             if self.data.isascii():
                 return self.data[start:end]
-            # A character of two units that is cut in half is no character any more: Yjs has the same sign for it.
+            # Half of a surrogate pair becomes U+FFFD, as it does in Yjs.
             units = self.data.decode().encode("utf-16-le")[2 * start : 2 * end]
             return units.decode("utf-16-le", "replace").encode()
         if kind != ANY:
@@ -140,7 +147,7 @@ class ContentReader:
         return self.data[first : self.at]
 
     def pieces(self, kind: int, size_bytes: int) -> Iterator[tuple[int, bytes]]:
-        """A content that may be cut, as `content` gives it, in pieces of about a size, each with its clocks."""
+        """Splits `data`, a result of `content`, into (length in clocks, bytes) pieces of about `size_bytes`."""
         if kind == STRING:
             text = self.data.decode()
             step = max(1, len(text) * size_bytes // len(self.data))
@@ -185,7 +192,7 @@ class ContentReader:
             raise CodecError(f"expected a value of Yjs in a document's update, got kind {kind} at depth {depth}")
 
     def _integer(self) -> None:
-        """Skip a number with a sign."""
+        """Skips a signed varint."""
         for _ in range(8):
             if self.byte() < 0x80:
                 return
@@ -200,12 +207,12 @@ def _decoded(encoded: bytes) -> str:
 
 
 def _units(encoded: bytes) -> int:
-    """The UTF-16 code units of a text."""
+    """Returns the length of UTF-8 text in UTF-16 code units."""
     return len(encoded) if encoded.isascii() else len(encoded.decode().encode("utf-16-le")) // 2
 
 
 def _require_json(encoded: bytes) -> None:
-    """Refuse what a strict parser of JSON would: lone surrogates, numbers without end, too deep a nesting."""
+    """Validates JSON strictly: lone surrogates, infinite numbers and excessive nesting are rejected."""
     try:
         value = json.loads(encoded.decode(), parse_constant=_refuse, parse_float=_finite, parse_int=_finite)
         if b"\\u" in encoded:

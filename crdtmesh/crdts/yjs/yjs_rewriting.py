@@ -17,20 +17,23 @@ from crdtmesh.crdts.yjs.yjs_reader import DELETED
 from crdtmesh.crdts.yjs.yjs_updates import GC, Span, Update
 
 FULL_BYTES: Final = 16 * 1024
-"""An update of this size is left alone as long as its contents are wanted."""
+"""An update of at least this size is rewritten only if enough of its content is deleted or duplicated."""
 
 _LOOSE_BYTES_MAX: Final = 4 * FULL_BYTES
-"""Of smaller ones together: all of them are written at each checkpoint."""
+"""Smaller updates are combined once their total exceeds this, because every checkpoint writes all of them."""
 
 STEP_BYTES_MAX: Final = 2 * FULL_BYTES
 _BLOCKS_MAX: Final = 4 * 1024
-"""Of what is rewritten at once: 0.2 s at worst, for a text of single letters. A single update may have more bytes."""
+"""Limits of one rewrite, which takes 0.2 s at worst (a text typed letter by letter).
+
+A single update may exceed the byte limit.
+"""
 
 _PIECE_WASTE: Final = 128
 """Overhead of an update in bytes: its dot, its clients, neighbours that are named again, and its handling."""
 
 _LARGE_BYTES: Final = 256
-"""A content of this size is weighed by itself, smaller ones with their neighbours."""
+"""Content of at least this size gets its own range in an outline. Smaller contents are grouped with neighbours."""
 
 _TRIES_MAX: Final = 8
 
@@ -71,13 +74,13 @@ def outline(update: Update, size_bytes: int) -> Outline:
 
 
 def wasteful(outlines: Sequence[Outline], deleted: Mapping[int, Sequence[Span]]) -> list[int]:
-    """Places of the updates that are to be rewritten together now; none where little would be saved.
+    """Returns the indices of the updates to rewrite together now, or [] if that would save too little.
 
     Args:
-        outlines: of all updates of a document.
-        deleted: client to what is deleted of it, in order and apart.
+        outlines: the outlines of all updates of a document.
+        deleted: each client's deleted ranges, sorted and disjoint.
 
-    Complexity: O(updates · log of what is deleted).
+    Complexity: O(updates · log of the deleted ranges).
     """
     waste = []
     seen: dict[int, list[Span]] = {}
@@ -99,7 +102,10 @@ def wasteful(outlines: Sequence[Outline], deleted: Mapping[int, Sequence[Span]])
 
 
 def _worthwhile(ranked: Sequence[int], outlines: Sequence[Outline], waste: Sequence[int]) -> list[int]:
-    """A large update, or the most of the first small ones, of which a sixth is saved."""
+    """Selects updates whose rewrite saves at least a sixth of their size.
+
+    The result is one large update, or else the longest qualifying prefix of the ranked small updates.
+    """
     small = [at for at in ranked if outlines[at].size_bytes <= STEP_BYTES_MAX]
     if len(small) < len(ranked):
         for at in ranked:
@@ -120,7 +126,7 @@ def _worthwhile(ranked: Sequence[int], outlines: Sequence[Outline], waste: Seque
 
 
 def _loose(ranked: Iterable[int], outlines: Sequence[Outline]) -> list[int]:
-    """Of many small updates the smallest, which make a full one."""
+    """Selects the smallest updates, up to the limits of one rewrite, if small updates exceed `_LOOSE_BYTES_MAX`."""
     loose = sorted((outlines[at].size_bytes, at) for at in ranked if outlines[at].size_bytes < FULL_BYTES)
     if sum(size for size, _ in loose) <= _LOOSE_BYTES_MAX:
         return []
@@ -152,7 +158,7 @@ def _add(spans: dict[int, list[Span]], written: Mapping[int, Iterable[Span]]) ->
 
 
 def _with_others_of(chosen: Iterable[int], outlines: Sequence[Outline]) -> set[int]:
-    """Updates with all others that speak of the same items."""
+    """Extends the chosen updates with all updates that overlap them, transitively."""
     together: set[int] = set()
     spans: dict[int, list[Span]] = {}
     new = set(chosen)

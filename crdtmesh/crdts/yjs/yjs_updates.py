@@ -24,40 +24,42 @@ SKIP: Final = 10
 IS_KEYED: Final = 0x20
 _HAS_LEFT: Final = 0x80
 _HAS_RIGHT: Final = 0x40
-"""Marks in a block's first byte: it is the value of a key, and the neighbours that it names."""
+"""Flags in a block's first byte: the item is a map value, has a left neighbour, or has a right neighbour."""
 
 SLICED: Final = frozenset({GC, DELETED, STRING, ANY})
-"""Kinds that may be longer than one clock, and cut anywhere."""
+"""Content kinds that can span several clocks and can be split at any clock."""
 
 ROOTS_MAX: Final = 4096
-"""Names of texts, maps and arrays in a document. Editors have a few, and applications that name each page hundreds."""
+"""Maximum number of named root types in a document. Editors use a few, and apps with one per page use hundreds."""
 
 _ROOT: Final = b"\x01"
-"""How a parent begins that is a root."""
+"""The first byte of an encoded parent that is a root type."""
 
 _SMALL_BYTES: Final = 256
-"""What an editor sends for a few letters. Such an update is read when it is written, joined and merged, so the last
-ones are remembered: about 2 KiB each."""
+"""Updates up to this size, a few keystrokes, are cached after parsing at about 2 KiB each.
+
+Without the cache, an update would be parsed again when it is written, joined and merged.
+"""
 
 Place = tuple[int, int]
 """Client and clock of an item."""
 
 Span = tuple[int, int]
-"""Clocks of a client, the last one excluded."""
+"""A half-open range of one client's clocks."""
 
 
 class Block(NamedTuple):
     """Consecutive items of one client, or placeholders for deleted items.
 
     Attributes:
-        start: clock of the first.
-        end: clock after the last.
-        kind: of the content, with `IS_KEYED`.
-        left: the item that it was inserted after.
-        right: the item that it was inserted before.
-        parent: what it is in, as encoded; empty for one with a neighbour, which is in the same.
-        item: the item whose type it is in, where that is said.
-        content: as encoded, without a count of its own where it may be cut.
+        start: clock of the first item.
+        end: clock after the last item.
+        kind: the content kind, possibly with the `IS_KEYED` flag.
+        left: the item that the block was inserted after.
+        right: the item that the block was inserted before.
+        parent: the encoded parent. Empty if the block has a neighbour, whose parent it shares.
+        item: the parent's item, if `parent` is given and is not a root.
+        content: the encoded content, without a length prefix for the `SLICED` kinds.
     """
 
     start: int
@@ -71,11 +73,11 @@ class Block(NamedTuple):
 
 
 class Update(NamedTuple):
-    """An update, taken apart.
+    """A parsed update.
 
     Attributes:
-        runs: client to its blocks, by their clocks; there may be gaps.
-        deleted: client to what is deleted of it, in any order.
+        runs: each client's blocks, sorted by clock. There may be gaps.
+        deleted: each client's deleted ranges, in any order.
     """
 
     runs: dict[int, list[Block]]
@@ -83,15 +85,16 @@ class Update(NamedTuple):
 
 
 def parse(data: bytes, *, roots_max: int | None = None) -> Update:
-    """Take an update apart. The answer may be shared: nobody changes it.
+    """Parses and validates an update. The result may be cached and shared, so callers must not modify it.
 
     Args:
-        data: the update.
-        roots_max: one with more names of roots is refused as soon as that shows.
+        data: the encoded update.
+        roots_max: parsing fails as soon as the update exceeds this many named roots.
 
     Raises:
-        CodecError: it is none, or beyond a bound.
-    Complexity: O(bytes); what it allocates is bounded by the bytes too.
+        CodecError: the update is malformed or exceeds a limit.
+
+    Complexity: O(bytes) in time and memory.
     """
     return _parse_small(data) if len(data) <= _SMALL_BYTES else _parse(data, roots_max)
 
@@ -108,8 +111,8 @@ def _parse(data: bytes, roots_max: int | None = None) -> Update:
             block = _read_block(reader, client, clock)
             if block.start < end < block.end:
                 raise CodecError("expected the blocks of a client one after the other in a document's update")
-            # Some libraries leave a text without characters where they cut one in half. Others, pycrdt before release
-            # 0.14 among them, write the blocks of a client twice.
+            # Skip empty and repeated blocks. Some libraries leave an empty string when they split a surrogate pair.
+            # Others, including pycrdt before 0.14, write a client's blocks twice.
             if block.kind != SKIP and block.end > clock and block.start >= end:
                 blocks.append(block)
             clock = block.end
@@ -136,7 +139,7 @@ _parse_small = lru_cache(maxsize=2048)(_parse)
 
 
 def root_of(parent: bytes) -> bytes:
-    """The name of the root that a parent is, as encoded; nothing for an item."""
+    """Returns the root name in an encoded parent, or empty bytes if the parent is an item."""
     if parent[:1] != _ROOT:
         return b""
     reader = ContentReader(parent)
@@ -176,7 +179,7 @@ def _neighbour(reader: ContentReader, client: int, clock: int) -> Place:
 
 
 def cut(client: int, block: Block, start: int, end: int) -> Block:
-    """The part of a client's block that is within some of its clocks."""
+    """Returns the part of a block that covers the clocks [start, end)."""
     if start == block.start and end == block.end:
         return block
     kind = block.kind & ~IS_KEYED
@@ -187,7 +190,7 @@ def cut(client: int, block: Block, start: int, end: int) -> Block:
 
 
 def pack(update: Update) -> bytes:
-    """The bytes of an update, the greatest client first, as Yjs has them; gaps are marked."""
+    """Encodes an update. Clients are in descending order, as in Yjs, and gaps become `SKIP` blocks."""
     packed = bytearray(pack_number(len(update.runs)))
     for client, blocks in sorted(update.runs.items(), reverse=True):
         encoded = []

@@ -17,7 +17,7 @@ _ONE_BLOCK: Final = b"\x01\x01"
 """How an update with one block of one client begins."""
 
 _Waiting = tuple[int, int, int, list[Block], int]
-"""The clock that has to be there, a number that breaks ties, and the client and the blocks that wait, from one on."""
+"""A heap entry: (required clock, tie-breaker, the blocks' client, the blocks, index of the first pending one)."""
 
 
 class Waiting:
@@ -26,22 +26,25 @@ class Waiting:
     __slots__ = ("_blocks", "_clocks", "_count", "_deleted", "_emptied", "_gone", "_types")
 
     def __init__(self) -> None:
-        # How far each client's items have been let in, and by client what waits for more of them.
+        # `_clocks` has the clock up to which each client's items were released. `_blocks` has the pending blocks, by
+        # the client that they depend on.
         self._clocks: dict[int, int] = {}
         self._blocks: dict[int, list[_Waiting]] = {}
-        # What is deleted: of items that are not in, and of those that are.
+        # `_deleted` has the pending deletions, whose items are missing. `_gone` has the released deletions.
         self._deleted: dict[int, list[Span]] = {}
         self._gone: dict[int, list[Span]] = {}
         self._count = 0
-        # What others can be in: types, and places that may have been some.
+        # Possible parents: `_types` has the type items, and `_emptied` the deleted items, which may have been types.
         self._types: set[Place] = set()
         self._emptied: dict[int, list[Span]] = {}
 
     def take(self, data: bytes) -> bytes | None:
-        """Take an update in; what of it is news and can be applied now, with what waited for it, or None for nothing.
+        """Adds an update, and returns the new changes that can now be applied, or None if there are none.
+
+        The result includes the pending changes that this update unblocks.
 
         Raises:
-            CodecError: it is no update.
+            CodecError: the update is malformed.
         """
         update = parse(data)
         ready: dict[int, list[Block]] = {}
@@ -56,16 +59,16 @@ class Waiting:
         deleted = self._known(update.deleted, ready) if update.deleted or self._deleted else {}
         if not (ready or deleted):
             return None
-        # A keystroke is one block, and comes in as it is.
+        # Fast path for a keystroke: a single block that is ready needs no re-encoding.
         if data.startswith(_ONE_BLOCK) and ready == update.runs and deleted == update.deleted:
             return data
         return pack(Update(ready, deleted))
 
     def has(self, data: bytes) -> bool:
-        """Whether an update brings nothing but what is in.
+        """Returns whether all items and deletions of an update were already released.
 
         Raises:
-            CodecError: it is no update.
+            CodecError: the update is malformed.
         """
         update = parse(data)
         return all(blocks[-1].end <= self._clocks.get(client, 0) for client, blocks in update.runs.items()) and not any(
@@ -75,7 +78,7 @@ class Waiting:
         )
 
     def _let_in(self, client: int, blocks: list[Block], first: int, ready: dict[int, list[Block]]) -> None:
-        """Let blocks of a client in, up to one that has to wait."""
+        """Moves a client's blocks to `ready`, starting at index `first`, until one has a missing dependency."""
         for at in range(first, len(blocks)):
             block, clock = blocks[at], self._clocks.get(client, 0)
             if block.end <= clock:
@@ -96,11 +99,11 @@ class Waiting:
             self._clocks[client] = block.end
 
     def _holds(self, place: Place) -> bool:
-        """Whether an item can be in another one; a library fails at one that is in a text or a number."""
+        """Returns whether the item at `place` can be a parent. The library fails if a parent is a string or number."""
         return place in self._types or not outside(self._emptied.get(place[0], ()), place[1], place[1] + 1)
 
     def _missing(self, client: int, block: Block, clock: int) -> Place | None:
-        """A client whose clock must get further before a block can be there, and how far."""
+        """Returns a block's missing dependency as (client, required clock), or None if nothing is missing."""
         if block.start > clock:
             return client, block.start
         for place in (block.left, block.right, block.item):

@@ -8,7 +8,8 @@ import re
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
-# Earlier ones lose characters, and other packages may bring them: those of Jupyter want one.
+# Earlier releases lose characters. The version is checked here because other packages, such as Jupyter's, may install
+# an older pycrdt.
 _OLDEST: Final = (0, 14)
 
 try:

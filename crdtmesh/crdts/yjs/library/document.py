@@ -10,27 +10,30 @@ from pycrdt import Doc
 from crdtmesh.crdts.yjs.yjs_waiting import Waiting
 
 _UNREAD_BYTES_MAX: Final = 8 * 1024
-"""Updates that wait until somebody asks, some hundreds of keystrokes: a library takes many at once for little more."""
+"""Updates are buffered until the next read or until they reach this size, a few hundred keystrokes.
+
+The library applies a batch almost as fast as a single update.
+"""
 
 
 class Document:
-    """A document that is kept up to date by updates, in any order and any number of times.
+    """A Yjs document that accepts updates in any order and any number of times.
 
     Args:
-        keeps_deleted: deleted text stays in it.
+        keeps_deleted: whether the document retains deleted content.
     """
 
     __slots__ = ("_doc", "_unread", "_unread_bytes", "_waiting")
 
     def __init__(self, *, keeps_deleted: bool = False) -> None:
-        # The node may collect garbage in any of its threads.
+        # Python's garbage collector may free the document in any thread.
         self._doc: Doc[Any] = Doc(allow_multithreading=True, skip_gc=keeps_deleted)
         self._waiting = Waiting()
         self._unread: list[bytes] = []
         self._unread_bytes = 0
 
     def apply(self, update: bytes) -> bytes | None:
-        """Takes an update in; the part of it that is new here, as an update, or None for nothing."""
+        """Applies an update. Returns the newly applied changes as an update, or None if there are none."""
         ready = self._waiting.take(update)
         if ready is not None:
             self._unread.append(ready)
@@ -40,15 +43,15 @@ class Document:
         return ready
 
     def has(self, update: bytes) -> bool:
-        """Whether an update brings nothing.
+        """Returns whether the document already contains everything in an update.
 
         Raises:
-            CodecError: it is no update.
+            CodecError: the update is malformed.
         """
         return self._waiting.has(update)
 
     def _read(self) -> None:
-        """Has the library take in the unread updates."""
+        """Applies the buffered updates to the library's document."""
         unread, self._unread, self._unread_bytes = self._unread, [], 0
         if unread:
             with self._doc.transaction():
@@ -56,7 +59,7 @@ class Document:
                     self._doc.apply_update(update)
 
     def state_vector(self) -> bytes:
-        """How far each client's items are known here."""
+        """Returns the Yjs state vector: the next expected clock of each client."""
         self._read()
         return self._doc.get_state()
 
@@ -64,7 +67,7 @@ class Document:
         """The changes that a document of another state vector lacks, as an update.
 
         Args:
-            state_vector: well-formed; the library trusts its counts.
+            state_vector: must already be validated, because the library trusts its counts.
         """
         self._read()
         return self._doc.get_update(state_vector)

@@ -45,38 +45,38 @@ class Sequence:
 
     def __init__(self, client_id: int) -> None:
         self.client_id: Final = client_id
-        # The node may collect garbage in any of its threads.
+        # Python's garbage collector may free the document in any thread.
         self._doc: Doc[Any] = Doc(client_id=client_id, allow_multithreading=True)
         self._text: Text = self._doc.get(_ROOT, type=Text)
-        # The text as it reads: asking the library for a long one takes milliseconds, and each edit needs it.
+        # Cached value of the text. Each edit needs it, and reading a large text from the library takes milliseconds.
         self._shown: str | None = None
         self._made: list[bytes] = []
-        # How far each client's blocks are there, with all that they build on.
+        # For each client, the clock up to which its blocks and all their dependencies have arrived.
         self._clocks: dict[int, int] = {}
-        # The blocks of those that the library does not have yet, and the deletions that it does not know.
+        # Blocks that are ready and deletions that were received, but not yet passed to the library.
         self._ready: dict[int, list[Block]] = {}
         self._deletions: list[tuple[int, int, int]] = []
         self._is_flushed = True
         self._has_all = False
-        # By client, the blocks that wait until its clock gets to a number: a heap of that number, a number that breaks
-        # ties, and the client and the blocks that wait, with the place of the first one.
+        # Pending blocks, by the client that they depend on. Each heap entry is (required clock, tie-breaker, the
+        # blocks' own client, the blocks, index of the first pending block).
         self._waiting: dict[int, list[tuple[int, int, int, list[Block], int]]] = {}
         self._waited = 0
-        # Observed for the document's whole life: older versions crashed when observers were taken off.
+        # The observer is never removed, because that crashed older versions of pycrdt.
         self._doc.observe(lambda event: self._made.append(event.update))
 
     def __str__(self) -> str:
-        """The text. An update shows when all it builds on has been applied."""
+        """Returns the text. An update is visible once all its dependencies have been applied."""
         self._flush_all()
         if self._shown is None:
             self._shown = str(self._text)
         return self._shown
 
     def apply(self, update: bytes) -> None:
-        """Take in an update, in any order and any number of times.
+        """Applies an update. Updates may arrive in any order and any number of times.
 
         Raises:
-            CodecError: it is no update of a text; nothing was changed.
+            CodecError: the bytes are not a valid text update. Nothing was changed.
         """
         runs, deleted = parse(update)
         self._is_flushed = False
@@ -84,7 +84,7 @@ class Sequence:
         self._take_in([(client, blocks, 0) for client, blocks in runs.items()])
 
     def _take_in(self, going: list[tuple[int, list[Block], int]]) -> None:
-        """Make blocks ready, of some clients from some places on, and all that waited for them."""
+        """Processes each (client, blocks, first index), and then any pending blocks that this unblocks."""
         while going:
             client = going[-1][0]
             self._advance(*going.pop())
@@ -93,7 +93,7 @@ class Sequence:
                 going.append(heappop(waiting)[2:])
 
     def _advance(self, client: int, blocks: list[Block], first: int) -> None:
-        """Make blocks of a client ready, up to one that has to wait."""
+        """Marks a client's blocks as ready, starting at index `first`, until one has a missing dependency."""
         clocks = self._clocks
         ready = self._ready.setdefault(client, [])
         for at in range(first, len(blocks)):
@@ -115,7 +115,7 @@ class Sequence:
             clocks[client] = block.end
 
     def _missing(self, client: int, block: Block, clock: int) -> tuple[int, int] | None:
-        """A client whose clock must get further before a block can be there, and how far."""
+        """Returns a block's missing dependency as (client, required clock), or None if nothing is missing."""
         if block.start > clock:
             return client, block.start
         for of, needed in block.needs:
@@ -129,7 +129,7 @@ class Sequence:
             self._is_flushed = True
 
     def _flush(self) -> None:
-        """Give the library the ready blocks, and the deletions within all blocks that it has then."""
+        """Passes the ready blocks to the library, with the deletions that refer to blocks that have arrived."""
         deleted, kept = [], []
         for client, start, end in self._deletions:
             clock = self._clocks.get(client, 0)
@@ -145,21 +145,21 @@ class Sequence:
             self._made.clear()
 
     def has_all(self, updates: Iterable[bytes]) -> bool:
-        """Whether none of this writer's own updates waits for others: then its next edit follows them.
+        """Returns whether none of this writer's own updates is pending, so that it can safely make another edit.
 
-        One that waits has taken its place in the writer's numbering, and the library doesn't have it: an edit would
-        take that place again, and two contents under one number diverge silently.
+        A pending update has used some of the writer's clocks, but the library does not have it. A new edit would reuse
+        those clocks, and replicas would silently diverge.
         """
         if not self._has_all:
             written = self._clocks.get(self.client_id, 0)
             starts = (start for client, start in map(self.begins, updates) if client == self.client_id)
-            # Once the library has all it keeps them: later edits here follow them.
+            # A True result stays valid, because later local edits continue from these updates.
             self._has_all = all(start < written for start in starts)
         return self._has_all
 
     @staticmethod
     def begins(update: bytes) -> tuple[int, int]:
-        """The client and the number that an update of one writer begins with; (0, 0) for one that only deletes."""
+        """Returns the client and first clock of a single-writer update, or (0, 0) if the update only deletes."""
         clients, _, client, start = (*_numbers(update, 4), 0, 0, 0)[:4]
         return (client, start) if clients else (0, 0)
 
@@ -181,15 +181,15 @@ class Sequence:
         return self._take()
 
     def own_history(self, after: list[bytes]) -> bytes:
-        """One update with this writer's insertions here, and all deletions, its own and those of others.
+        """Returns one update with this writer's insertions and the deletions of all writers.
 
         Args:
-            after: earlier answers, whose contents are left out.
+            after: earlier results of this method, whose insertions are omitted.
         """
         self._flush_all()
         known = self._clocks | {self.client_id: 0}
         if after:
-            # The library tells where an update ends only for one that starts at the beginning.
+            # The library reports an update's end clock only if the update starts at clock 0, so merge them first.
             ends = get_state(merge_updates(*(pack(*parse(update)) for update in after)))
             numbers = _numbers(ends, len(ends))
             known[self.client_id] = dict(zip(numbers[1::2], numbers[2::2], strict=True)).get(self.client_id, 0)
@@ -216,5 +216,5 @@ def _numbers(data: bytes, count: int) -> list[int]:
 
 
 def _vector(clocks: dict[int, int]) -> bytes:
-    """The library's encoding of client to clock."""
+    """Encodes a map from client to clock as a Yjs state vector."""
     return b"".join(map(pack_number, (len(clocks), *(each for pair in clocks.items() for each in pair))))
