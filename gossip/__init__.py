@@ -196,7 +196,7 @@ __all__ = [
 ]
 
 
-if not TYPE_CHECKING:  # which would take every misspelt name for one that is there
+if not TYPE_CHECKING:  # hidden from type checkers, which would otherwise accept any misspelt name
 
     def __getattr__(name: str) -> object:
         """Imports a public name from its module when it is first used."""

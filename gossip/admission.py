@@ -54,7 +54,7 @@ class Admission:
         return self._is_plausible(claim.incarnation, self._limit(known), source)
 
     def report_conflict(self, claim: Alive, endpoint: Endpoint, known: Member) -> None:
-        """Reports a second node of one name, here and to the member that holds the name.
+        """Reports a name conflict, both locally and to the member that holds the name.
 
         The second node's claim is not gossiped, so the holder would otherwise never receive it. One packet per probe
         interval is enough, and is never more traffic than we received.
@@ -76,7 +76,8 @@ class Admission:
     def _is_elsewhere(self, endpoint: Endpoint, source: Endpoint) -> bool:
         """Whether another machine announced a loopback address, which would lead to this node or nowhere.
 
-        A node that is itself on loopback may learn of its local neighbours through other machines.
+        If this node is itself on loopback, such an address is accepted unless it is our own, because it may belong to
+        another node on this machine.
         """
         local = self._kernel.local.endpoint
         is_near = is_loopback(source.host) or source.host == local.host

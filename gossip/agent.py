@@ -52,7 +52,7 @@ _LOG = logging.getLogger("gossip.agent")
 
 
 class _Answers:
-    """The answers to one query."""
+    """Collects the responses to one query."""
 
     def __init__(self, asked: set[str]) -> None:
         self.missing = asked
@@ -69,8 +69,8 @@ class _Answers:
 class Agent:
     """A member of the cluster while its `async with` block runs.
 
-    Leaving the block normally leaves the cluster gracefully; leaving it by an exception, or by cancellation, closes the
-    sockets at once, and the others will find this node dead.
+    A normal exit from the block leaves the cluster gracefully. An exception or cancellation closes the sockets
+    immediately, and the other members later declare this node dead.
 
     Args:
         config: the options.
@@ -104,14 +104,15 @@ class Agent:
         finally:
             await self.close()
 
-    # --- life
+    # --- lifecycle
 
     async def start(self) -> None:
-        """Binds, announces this node and begins to look for others; returns without waiting for them.
+        """Binds the sockets, announces this node and starts discovery. Returns without waiting for other nodes.
 
         Raises:
             PortTaken: another process has the port; nothing is left open.
-            GossipError: started already, or the address can't be bound, or discovery can't start; nothing is left open.
+            GossipError: the agent was already started, the address can't be bound, or discovery can't start. Nothing is
+                left open.
         """
         if self._swim is not None:
             raise GossipError("the agent was started already; make a new one for another run")
@@ -136,14 +137,14 @@ class Agent:
 
     def _make_core(self, endpoint: Endpoint) -> Swim | Serf:
         config = self._config
-        rng = random.Random(secrets.randbits(128))  # noqa: S311 - picks whom to probe, no secrets
+        rng = random.Random(secrets.randbits(128))  # noqa: S311 - only chooses probe targets
         swim = Swim(
             config.swim,
             name=config.name,
             endpoint=endpoint,
             rng=rng,
             now_ns=time.monotonic_ns(),
-            # Serf's agents show foreign metadata as a tag, so even no tags are written in their form.
+            # Serf agents show metadata in any other format as a `role` tag, so encode the tags even if there are none.
             meta=encode_tags(config.tags) if config.tags or config.serf is not None else b"",
             entropy=secrets.token_bytes,
         )
@@ -163,7 +164,7 @@ class Agent:
         return await asyncio.shield(self._left)
 
     async def close(self) -> None:
-        """Closes sockets, discovery and event streams at once; repeating is harmless."""
+        """Closes the sockets, discovery and event streams immediately. Idempotent."""
         self._is_closed = True
         if self._seeker is not None:
             self._seeker.cancel()
@@ -187,7 +188,7 @@ class Agent:
         if self._left is not None and not self._left.done():
             self._left.set_result(False)
 
-    # --- what is known
+    # --- membership queries
 
     @property
     def local(self) -> Member:
@@ -196,11 +197,14 @@ class Agent:
 
     @property
     def local_health(self) -> int:
-        """0 is healthy; each step makes this node wait one probe interval longer before it doubts others."""
+        """Lifeguard's local health score. 0 is healthy, and each point extends a probe round by one interval."""
         return self._running()[0].local_health
 
     def members(self) -> list[Member]:
-        """All known members: this node, the present, and those that died or left lately; with the Serf layer a day."""
+        """Returns all known members, including this node and members that recently died or left.
+
+        With the Serf layer, departed members stay listed for a day by default.
+        """
         return self._running()[0].members()
 
     def member(self, name: str) -> Member | None:
@@ -208,7 +212,7 @@ class Agent:
         return self._running()[0].member(name)
 
     def events(self) -> "EventStream":
-        """All events after this call, for one reader; ends when the agent is closed."""
+        """Returns a single-reader stream of all later events. It ends when the agent is closed."""
         stream = EventStream(self._streams)
         self._streams.add(stream)
         return stream
@@ -216,16 +220,16 @@ class Agent:
     # --- commands
 
     async def join(self, endpoints: Sequence[Endpoint]) -> int:
-        """Contacts nodes; their tables are merged when this returns.
+        """Joins the cluster through the given nodes, and returns once their member tables are merged.
 
         Args:
-            endpoints: where they listen; hosts may be DNS names.
+            endpoints: the nodes' addresses. Hosts may be DNS names.
 
         Returns:
-            How many answered.
+            The number of addresses that responded.
 
         Raises:
-            JoinError: none did.
+            JoinError: no node responded.
         """
         swim, driver = self._active()
         addresses = [address for endpoint in endpoints for address in await resolve(endpoint)]
@@ -240,13 +244,14 @@ class Agent:
         return joined
 
     async def move(self, host: str) -> None:
-        """Announces another IP address of this machine, when the one announced before is gone.
+        """Announces a new IP address for this node, after the previous address has become unavailable.
 
-        The others take the name for that of a node that was restarted there: as soon as they find the old address dead.
+        The other members treat this like a restart at the new address, and accept it once they have declared the old
+        address dead.
 
         Raises:
-            ConfigError: `host` is no IP address; nothing was changed.
-            GossipError: discovery can't start again; the address is announced all the same.
+            ConfigError: `host` is not an IP address. Nothing was changed.
+            GossipError: discovery could not be restarted. The new address is still announced.
         """
         swim, driver = self._active()
         swim.move(Endpoint(host, swim.local.endpoint.port), now_ns=driver.now_ns())
@@ -272,20 +277,20 @@ class Agent:
         driver.flush()
 
     def broadcast(self, payload: bytes, *, key: str | None = None) -> None:
-        """Spreads a message to the present members, best effort; it comes out as a `UserMessage` event there.
+        """Broadcasts a message, best effort. Each member that receives it emits a `UserMessage` event.
 
         Raises:
-            BroadcastTooLarge: it can never fit a packet; nothing was queued.
+            BroadcastTooLarge: the message does not fit in a packet. Nothing was queued.
         """
         swim, driver = self._active()
         swim.broadcast(payload, key=key, now_ns=driver.now_ns())
         driver.flush()
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Sets the state that goes along with this node's table in each exchange; peers get it as a `UserState` event.
+        """Sets the application state that is sent with each push/pull. Peers receive it as a `UserState` event.
 
         Args:
-            state: called for each exchange; must be quick. Its bytes come out as they are.
+            state: returns the bytes to send. It is called for each exchange, so it must be fast.
         """
         swim, _ = self._active()
         swim.set_state(state)
@@ -293,42 +298,42 @@ class Agent:
     # --- commands of the Serf layer
 
     def status(self, name: str) -> Status | None:
-        """A member as Serf's own tools show it; None if it is not known.
+        """Returns a member's status as Serf's own tools show it, or None if the member is unknown.
 
         Raises:
-            GossipError: the layer is off.
+            GossipError: the Serf layer is off.
         """
         return self._serf()[0].status(name)
 
     def rtt_s(self, name: str) -> float | None:
-        """The estimated round-trip time to a member in seconds; None until it has answered a ping with its coordinate.
+        """Returns the estimated round-trip time to a member in seconds, or None until its coordinate is known.
 
         Raises:
-            GossipError: the layer is off.
+            GossipError: the Serf layer is off.
         """
         return self._serf()[0].rtt_s(name)
 
     def remove(self, name: str) -> None:
-        """Has everybody forget a member that failed or left; one that is alive contradicts, and stays.
+        """Removes a failed or departed member from all nodes. A member that is still alive refutes this and stays.
 
         Raises:
-            GossipError: the layer is off.
+            GossipError: the Serf layer is off.
         """
         serf, driver = self._serf()
         serf.remove(name, now_ns=driver.now_ns())
         driver.flush()
 
     def user_event(self, name: str, payload: bytes = b"", *, can_coalesce: bool = True) -> None:
-        """Sends an event to everybody, this node included: each one gets it once, as a `UserEvent`.
+        """Broadcasts an event. Each member, including this node, receives it once as a `UserEvent`.
 
         Args:
-            name: of the event.
-            payload: its content.
-            can_coalesce: whether only the newest of that name matters to a reader that is late.
+            name: the event's name.
+            payload: the event's content.
+            can_coalesce: whether a receiver may skip this event in favour of a newer one with the same name.
 
         Raises:
-            BroadcastTooLarge: name and payload are above the limit; nothing was sent.
-            GossipError: the layer is off.
+            BroadcastTooLarge: name and payload exceed the size limit. Nothing was sent.
+            GossipError: the Serf layer is off.
         """
         serf, driver = self._serf()
         serf.user_event(name, payload, can_coalesce=can_coalesce, now_ns=driver.now_ns())
@@ -337,21 +342,21 @@ class Agent:
     async def query(
         self, name: str, payload: bytes = b"", *, nodes: Sequence[str] = (), timeout_s: float | None = None
     ) -> dict[str, bytes]:
-        """Asks the other members; each that is asked gets a `Query` event and may respond.
+        """Sends a query to the other members. Each addressed member receives a `Query` event and may respond.
 
         Args:
-            name: of the question; names that begin with `_serf_` are the layer's own.
-            payload: the question's content.
-            nodes: members that are to answer; empty: all.
-            timeout_s: how long to wait; by default some seconds, longer in a larger cluster. It returns earlier when
-                everybody that was asked has answered.
+            name: the query's name. Names that begin with `_serf_` are reserved for the Serf layer.
+            payload: the query's content.
+            nodes: the members that should respond, or empty for all.
+            timeout_s: how long to wait. The default is a few seconds and grows with the cluster. The call returns
+                earlier once all addressed members have responded.
 
         Returns:
-            The answers, by member.
+            The responses by member name.
 
         Raises:
-            BroadcastTooLarge: the question is above the limit; nothing was sent.
-            GossipError: the layer is off, or too many queries wait for answers.
+            BroadcastTooLarge: the query exceeds the size limit. Nothing was sent.
+            GossipError: the Serf layer is off, or too many queries are in flight.
         """
         serf, driver = self._serf()
         items = (by_node(*nodes),) if nodes else ()
@@ -383,36 +388,36 @@ class Agent:
     # --- from the transport
 
     def on_datagram(self, data: bytes, source: Endpoint) -> None:
-        """Takes a packet; the transport calls this."""
+        """Called by the transport for each received packet."""
         swim, driver = self._running()
         self.counters.packets_received += 1
         self.counters.bytes_received += len(data)
         swim.receive(data, source, now_ns=driver.now_ns())
 
     def on_batch_end(self) -> None:
-        """Answers the packets taken; the transport calls this."""
+        """Called by the transport after a batch of packets. Sends the responses."""
         self._running()[1].flush()
 
     def on_stream(self, source: Endpoint) -> StreamId | None:
-        """Numbers a connection; the transport calls this."""
+        """Called by the transport for an inbound connection. Returns its stream id, or None to reject it."""
         swim, driver = self._running()
         stream = swim.accept_stream(source, now_ns=driver.now_ns())
         driver.wake()
         return stream
 
     def on_stream_data(self, stream: StreamId, data: bytes) -> None:
-        """Takes a chunk of a stream; the transport calls this."""
+        """Called by the transport for each chunk received on a stream."""
         swim, driver = self._running()
         swim.receive_stream(stream, data, now_ns=driver.now_ns())
         driver.flush()
 
     def on_stream_end(self, stream: StreamId, error: str | None) -> None:
-        """Takes the end of a stream; the transport calls this."""
+        """Called by the transport when a stream ends or fails."""
         swim, driver = self._running()
         swim.close_stream(stream, error=error, now_ns=driver.now_ns())
         driver.flush()
 
-    # --- from the machine
+    # --- from the state machine
 
     def _carry_out(self, directive: Outgoing) -> None:
         match directive:
@@ -448,7 +453,7 @@ class Agent:
         for stream in self._streams:
             self.counters.events_dropped += stream.put(event)
 
-    # --- looking for others
+    # --- discovery
 
     def _on_candidate(self, endpoint: Endpoint) -> None:
         swim, driver = self._running()
@@ -464,7 +469,7 @@ class Agent:
             driver.wake()
 
     async def _seek(self) -> None:
-        """Joins by the list while this node is alone, and contacts candidates.
+        """Periodically contacts the discovered candidates, and also the join list while this node is alone.
 
         Endpoints on the join list also become candidates. If both sides of a partition were restarted, no node is alone
         and none remembers the other side, so only the list can reconnect them.
@@ -479,7 +484,7 @@ class Agent:
                     driver.flush()
                 self._contact_candidates()
                 for seed in seeds:
-                    # Behind the contacts of this round, which has just dialled them.
+                    # Offered after `_contact_candidates`, so that the seeds are not dialled twice in this round.
                     self._candidates.offer(seed, now_ns=driver.now_ns())
             await asyncio.sleep(self._config.join_interval_s)
 
@@ -489,7 +494,7 @@ class Agent:
         return future
 
     def _active(self) -> tuple[Swim | Serf, CoreDriver[Outgoing, Event]]:
-        """For commands: an agent that was closed can be read, and does nothing."""
+        """Like `_running`, but also fails after `close`. A closed agent can be read but accepts no commands."""
         if self._is_closed:
             raise GossipError("the agent is not running: it was closed")
         return self._running()

@@ -28,26 +28,28 @@ class AgentConfig:
     bind: Endpoint = DEFAULT_BIND
     """IP address and port for UDP and TCP; port 0 takes a free one."""
     advertise: Endpoint | None = None
-    """The address for other nodes, where it is not the bound one; needed when binding to all addresses."""
+    """The address that other nodes use, if it differs from `bind`. Required when binding to all addresses."""
     cluster: str = "default"
-    """Name under which discovery looks for others. Packets are bound to a cluster by `swim.label` and keys."""
+    """The cluster name that discovery announces and searches for. Only `swim.label` and keys isolate the traffic."""
     tags: Mapping[str, str] = field(default_factory=dict)
-    """Metadata in the form that Serf shows; 512 bytes together."""
+    """Metadata in Serf's tag format, at most 512 bytes in total."""
     join: tuple[Endpoint, ...] = ()
-    """Endpoints or DNS names of other nodes; tried until one answers, again whenever this node is alone, and
-    now and then while they are no members."""
+    """Endpoints or DNS names of other nodes.
+
+    They are contacted regularly while this node is alone, and with back-off while they are not members.
+    """
     discoveries: tuple[Discovery, ...] = ()
     """Ways to find nodes in addition to the join list."""
     join_interval_s: float = 1.0
     """How often joining is tried while this node is alone, and candidates are checked."""
     is_insecure: bool = False
-    """Written out to run beyond loopback without keys: then anyone who reaches the port controls the membership."""
+    """Set to True to bind beyond loopback without keys. Anyone who can reach the port then controls the membership."""
     swim: SwimConfig = LAN
     """Options of the protocol."""
     metrics: MetricsHook | None = None
     """Called with each measured value; see `gossip.metrics`."""
     serf: SerfConfig | None = None
-    """Options of the Serf layer; None leaves it out, for clusters of plain memberlist applications."""
+    """Options of the Serf layer. None disables the layer, for clusters of plain memberlist applications."""
 
     def __post_init__(self) -> None:
         try:

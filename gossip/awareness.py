@@ -19,9 +19,9 @@ class Awareness:
         self.score = 0
 
     def add(self, delta: int) -> None:
-        """Worsens the score by `delta`, or betters it by a negative one; it stays within its bounds."""
+        """Adds `delta` to the score, clamped to its range. A positive delta means worse health."""
         self.score = min(max(self.score + delta, 0), self._maximum - 1)
 
     def scale_ns(self, interval_ns: int) -> int:
-        """An interval stretched by the score."""
+        """Returns the interval multiplied by score + 1."""
         return interval_ns * (self.score + 1)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import NewType
 
 Ticket = NewType("Ticket", int)
-"""Names one queued message; tickets grow with time."""
+"""Identifies one queued message. Later messages have greater tickets."""
 
 
 @dataclass(slots=True)
@@ -27,13 +27,13 @@ class _Item:
 
 
 class BroadcastQueue:
-    """A transmit-limited queue.
+    """A queue in which each message is transmitted a limited number of times.
 
-    A message with a key replaces the one queued under that key. A message that is replaced, or was sent often enough,
-    is *finished*: its ticket shows up once in `take_finished`.
+    A message with a key replaces the queued message with the same key. A message that was replaced, evicted or sent
+    often enough is *finished*, and `take_finished` returns its ticket once.
 
     Args:
-        items_max: when full, the message that was sent most often makes room for a new one.
+        items_max: capacity. If the queue is full, a new message evicts the message that was sent most often.
     """
 
     def __init__(self, items_max: int) -> None:
@@ -49,7 +49,7 @@ class BroadcastQueue:
         return len(self._by_ticket)
 
     def __contains__(self, ticket: Ticket) -> bool:
-        """Whether a message is still to be sent again."""
+        """Whether the message is still queued."""
         return ticket in self._by_ticket
 
     def put(self, message: bytes, *, key: str | None = None) -> Ticket:
@@ -71,12 +71,12 @@ class BroadcastQueue:
         return item.ticket
 
     def pick(self, room_bytes: int, *, overhead_bytes: int, limit: int) -> list[bytes]:
-        """Chooses messages for one packet, each choice being one transmission.
+        """Selects the messages for one packet, and counts one transmission for each.
 
         Args:
-            room_bytes: for all messages together.
+            room_bytes: space available for all messages.
             overhead_bytes: added to the length of each message.
-            limit: after so many transmissions a message is finished; at least one is always made.
+            limit: number of transmissions after which a message is finished. Each message is sent at least once.
 
         Complexity: O(picked x log queued), plus a memory move for each.
         """
@@ -86,7 +86,7 @@ class BroadcastQueue:
             transmits, negative_size, negative_ticket = order[index]
             size = overhead_bytes - negative_size
             if size > room_bytes:
-                # On to the first one sent as often that fits, or else to those sent more often.
+                # Skip to the first message with the same transmit count that fits, or else to the next count.
                 index = bisect_left(order, (transmits, overhead_bytes - room_bytes, -self._next), index + 1)
                 continue
             room_bytes -= size
@@ -117,5 +117,5 @@ class BroadcastQueue:
 
 def transmit_limit(members: int, *, multiplier: int) -> int:
     """How often an update is sent: `multiplier` times the number of decimal digits of `members`."""
-    # For whole numbers the digits are exactly ceil(log10(members + 1)), without the rounding of logarithms.
+    # For integers the digit count equals ceil(log10(members + 1)), and avoids floating-point rounding.
     return multiplier * (len(str(members)) if members else 0)

@@ -44,11 +44,14 @@ from gossip.messages import (
 SEQUENCE_MAX = 2**32 - 1
 
 CONTAINER_LENGTH_MAX = 64
-"""Our messages have at most 7 fields and no arrays longer than the 6 version numbers; more room is for fields that
-later versions add. It also bounds the memory that msgpack allocates ahead for arrays nested in arrays."""
+"""Maximum length of a msgpack map or array in a message.
+
+Our messages have at most 7 fields and arrays of at most 6 items; the remainder is for future fields. The limit also
+bounds the memory that msgpack preallocates for nested arrays.
+"""
 
 PACKET_SIZE_BYTES_MAX = 65_536
-"""No datagram is larger; strings inside one can't be longer either."""
+"""Maximum size of a datagram, and therefore of any string in it."""
 
 STATES_MAX = 1_048_576
 """The largest table that the other implementations accept in one push/pull."""
@@ -63,7 +66,7 @@ Body = dict[bytes, Any]
 
 
 def pack(value: object) -> bytes:
-    """Writes msgpack in the dialect of the wire; dicts keep their order, so build them sorted."""
+    """Encodes msgpack in memberlist's dialect. Dict order is preserved, so callers must sort the keys."""
     packed: bytes = msgpack.packb(value, use_bin_type=False)
     return packed
 
@@ -72,7 +75,7 @@ def unpack_map(data: bytes | memoryview) -> Body:
     """Reads one map at the start of `data`; bytes after it are ignored.
 
     Raises:
-        DecodeError: it is no msgpack map, or exceeds a limit.
+        DecodeError: the data is not a msgpack map, or exceeds a limit.
     """
     try:
         body = msgpack.unpackb(
@@ -91,10 +94,10 @@ def unpack_map(data: bytes | memoryview) -> Body:
 
 
 def check_map(value: object) -> Body:
-    """Passes a map with byte string keys through.
+    """Returns the value after checking that it is a map.
 
     Raises:
-        DecodeError: it is something else.
+        DecodeError: the value is not a map.
     """
     if not isinstance(value, dict):
         raise DecodeError(RejectReason.MALFORMED, f"expected a map, got {type(value).__name__}")
@@ -105,7 +108,7 @@ def check_map(value: object) -> Body:
 
 
 def read_uint(body: Body, key: bytes, maximum: int) -> int:
-    """A whole number between 0 and `maximum`."""
+    """Reads an integer field between 0 and `maximum`."""
     value = body.get(key, 0)
     if type(value) is not int or not 0 <= value <= maximum:
         raise DecodeError(RejectReason.MALFORMED, f"expected {key!r} between 0 and {maximum}, got {value!r:.64}")
@@ -113,7 +116,7 @@ def read_uint(body: Body, key: bytes, maximum: int) -> int:
 
 
 def read_bytes(body: Body, key: bytes, maximum: int) -> bytes:
-    """At most `maximum` bytes; nil is empty, and an array of small numbers is read as bytes."""
+    """Reads a bytes field of at most `maximum` bytes. Also accepts nil (as empty) and an array of byte values."""
     value = body.get(key)
     if value is None:
         return b""
@@ -130,7 +133,7 @@ def read_bytes(body: Body, key: bytes, maximum: int) -> bytes:
 
 
 def read_bool(body: Body, key: bytes) -> bool:
-    """A truth value; 0 and 1 are accepted."""
+    """Reads a boolean field. Also accepts 0 and 1."""
     value = body.get(key, False)
     if value not in (0, 1):
         raise DecodeError(RejectReason.MALFORMED, f"expected a truth value in {key!r}, got {value!r:.64}")
@@ -151,17 +154,17 @@ def _read_address(body: Body, key: bytes, *, may_be_empty: bool = False) -> byte
     return raw
 
 
-# --- the fields of each message, in the byte order of their keys, as the others write them
+# --- the fields of each message, sorted by key as other implementations write them
 
 
 class _Field(NamedTuple):
     """One field of a message.
 
     Attributes:
-        key: on the wire.
-        read: gives its value.
-        write: gives the wire form of a value.
-        is_optional: whether an empty one is left out.
+        key: the field's name on the wire.
+        read: reads and validates the field's value from a body.
+        write: converts a value to its wire format.
+        is_optional: whether an empty value is omitted.
     """
 
     key: bytes
@@ -245,7 +248,7 @@ def pack_node_state(m: NodeState) -> bytes:
 
 
 def read_error(body: Body) -> ErrorReply:
-    """The body of an error reply; its text is cut to a size fit for a log line."""
+    """Reads an error reply, and truncates its text to fit a log line."""
     return ErrorReply(read_bytes(body, b"Error", PACKET_SIZE_BYTES_MAX)[:_ERROR_TEXT_MAX].decode("utf-8", "replace"))
 
 
@@ -253,11 +256,11 @@ _STREAM_ONLY = frozenset({MessageType.PUSH_PULL, MessageType.ENCRYPT, MessageTyp
 
 
 def read_body(kind: int, body: Body) -> Message:
-    """The message of a type whose body is one map.
+    """Builds a message of type `kind` from its decoded map.
 
     Raises:
-        DecodeError: a field of a wrong type or range.
-        KeyError: `kind` is none of those types.
+        DecodeError: a field has the wrong type or is out of range.
+        KeyError: messages of this type do not consist of a single map.
     """
     message = _KINDS[kind]
     read: Message = _read(message, _FORMS[message][1], body)
@@ -268,7 +271,7 @@ def decode(data: bytes) -> Message:
     """Reads one message from a datagram: its type byte and its body.
 
     Raises:
-        DecodeError: with the reason; nothing that fails a check is returned.
+        DecodeError: the message is malformed, exceeds a limit, or has a type that is not allowed in a datagram.
     """
     if not data:
         raise DecodeError(RejectReason.MALFORMED, "an empty message")
@@ -285,7 +288,7 @@ def encode(message: Message) -> bytes:
     """Writes one message with its type byte. Push/pull is written by `streams`.
 
     Raises:
-        TypeError: a message type that has no form of its own in a datagram.
+        TypeError: the message is a push/pull.
     """
     if isinstance(message, User):
         return bytes((MessageType.USER,)) + message.payload

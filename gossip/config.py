@@ -15,20 +15,21 @@ from gossip.security import LABEL_SIZE_BYTES_MAX, Keyring
 NANOSECONDS = 1_000_000_000
 
 PACKET_SIZE_BYTES_MIN = 768
-"""An announcement with the longest name and the longest metadata still has to fit into one packet."""
+"""The smallest allowed packet size: an alive message with the longest name and metadata must fit."""
 
 
 def to_ns(seconds: float) -> int:
-    """Seconds of an option as integer nanoseconds."""
+    """Converts seconds to integer nanoseconds."""
     return round(seconds * NANOSECONDS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Versions:
-    """The versions that this node speaks and announces: ranges and current version of protocol and application.
+    """The minimum, maximum and current versions of the protocol and of the application that this node announces.
 
-    The application's triple must suit the whole cluster, since one member with another breaks every push/pull of
-    agents that know it: 2, 5, 4 beside Serf agents; 0, 0, 0 among applications that set none.
+    The application versions must be compatible with the whole cluster, because one incompatible member breaks the
+    push/pull of every memberlist agent that knows it. Use 2, 5, 4 with Serf agents, and 0, 0, 0 with applications that
+    set no versions.
 
     Source: memberlist's compatibility check.
     """
@@ -48,7 +49,7 @@ class Versions:
 
     @property
     def wire(self) -> bytes:
-        """The six bytes of an announcement."""
+        """The six version bytes of an alive message."""
         return bytes(getattr(self, field.name) for field in fields(self))
 
 
@@ -61,82 +62,84 @@ class SwimConfig:
     """
 
     probe_interval_s: float = 1.0
-    """A member is probed once per interval. Shorter finds failures sooner and costs packets in proportion."""
+    """One member is probed per interval. A shorter interval detects failures sooner but sends more packets."""
     probe_timeout_s: float = 0.5
-    """How long a direct answer may take before others are asked; above the 99th percentile of the round trip."""
+    """Time to wait for a direct ack before probing indirectly. Should exceed the 99th percentile round trip."""
     indirect_probes: int = 3
     """How many members are asked to probe on our behalf."""
     is_stream_probe_enabled: bool = True
-    """Whether a silent member is tried over TCP, too: this distinguishes lost packets from a lost member."""
+    """Whether an unresponsive member is also pinged over TCP, to distinguish UDP loss from a failed member."""
 
     gossip_interval_s: float = 0.2
-    """Rhythm of packets that carry nothing but updates; only while there are updates."""
+    """Interval between dedicated gossip packets. They are sent only while updates are queued."""
     gossip_nodes: int = 3
     """Receivers per gossip interval."""
     gossip_to_the_dead_s: float = 30.0
-    """For so long dead members still get gossip, so that one that lives can refute; then they are forgotten."""
+    """How long dead members still receive gossip, so that they can refute a mistake. They are then forgotten."""
     retransmit_multiplier: int = 4
     """Each update is sent this many times per decimal digit of the number of members."""
 
     suspicion_multiplier: int = 4
-    """Probe intervals (times log10 of the members) until a suspect is declared dead, when others confirm."""
+    """Minimum suspicion timeout in probe intervals, scaled by log10 of the cluster size. Applies once confirmed."""
     suspicion_max_multiplier: int = 6
-    """How much longer a suspicion lasts that no other member confirms."""
+    """Factor by which the suspicion timeout is longer if no other member confirms the suspicion."""
     local_health_max: int = 8
-    """Bound of the health score; a probe round waits score + 1 intervals for its answer."""
+    """Exclusive upper bound of the local health score. A probe round waits score + 1 intervals for an ack."""
 
     push_pull_interval_s: float = 30.0
-    """Rhythm of whole-table exchanges with a random member; 0 switches them off."""
+    """Interval between push/pull exchanges of the whole table with a random member. 0 disables them."""
     reconnect_interval_s: float = 10.0
-    """Rhythm of attempts to reach members that failed, which heals partitions; 0 switches them off."""
+    """Interval between attempts to reconnect to failed members, which heal partitions. 0 disables them."""
     reconnect_timeout_s: float = 86_400.0
-    """For so long a failed member is tried again."""
+    """How long reconnecting to a failed member is attempted."""
     stream_timeout_s: float = 10.0
-    """A stream exchange, dialling included, may take no longer."""
+    """Timeout of a whole stream exchange, including connecting."""
     leave_timeout_s: float = 5.0
-    """A graceful leave waits so long for its notice to be sent often enough."""
+    """How long a graceful leave waits for its leave message to be gossiped."""
     dead_reclaim_s: float | None = 0.0
-    """How long a member must be dead before its name may come back from another address; None: never.
+    """How long a member must be dead before another address may take its name. None means never.
 
-    memberlist's default is never, which locks a node that restarts on another port out until it is forgotten. Ours is
-    at once: the incarnation still has to be newer, so a stale announcement can't bring the old address back.
+    memberlist's default is never, which locks out a node that restarts on another port until it is forgotten. Our
+    default is immediately. That is safe because the incarnation must still be newer, so a stale announcement can't
+    restore the old address.
     """
 
     packet_size_bytes_max: int = 1_400
-    """Budget of one datagram; below the path's MTU less headers."""
+    """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers."""
     stream_size_bytes_max: int = 4 * 1024 * 1024
-    """The most bytes of one stream. A state takes up to 800 bytes: 10,000 typical members need 2.5 MB."""
+    """Maximum size of one stream. A member's entry takes up to 800 bytes, and 10,000 typical members need 2.5 MB."""
     streams_max: int = 128
-    """Inbound streams open at once, as many nodes may join in one second. All of them together hold 32 MiB at
-    most."""
+    """Maximum number of open inbound streams, which allows for many simultaneous joins. They share 32 MiB."""
     members_max: int = 10_000
-    """Entries of the member table; about 1.5 kB each."""
+    """Maximum number of entries in the member table. Each takes about 1.5 kB."""
     broadcasts_max: int = 4_096
-    """Queued user messages; the oldest is dropped for a new one."""
+    """Maximum number of queued user messages. A new message evicts the one that was sent most often."""
     incarnation_jump_max: int = 1 << 20
     """How far one announcement may raise a known member's incarnation. Refutations raise it by one each."""
     networks_allowed: tuple[str, ...] = ()
     """Networks (`10.0.0.0/8`) in which members may announce addresses; empty: all."""
 
     label: str = ""
-    """Name of the cluster on every packet; others are dropped. Agents older than memberlist 0.3 know no labels."""
+    """Cluster name on every packet; packets with another label are dropped. Requires memberlist 0.3 or later."""
     keyring: Keyring | None = None
-    """Keys that seal everything; None: plain text."""
+    """Keys that encrypt all packets and streams. None disables encryption."""
     is_incoming_verified: bool = True
     """False accepts unencrypted as well as encrypted packets, while a cluster migrates to encryption."""
     is_outgoing_verified: bool = True
     """False sends plain text although there are keys, while a cluster migrates to encryption."""
     is_compression_enabled: bool = False
-    """Whether to compress messages; every node reads both forms. Off, unlike memberlist: LZW in Python costs more time
-    than the bytes it saves on a packet."""
+    """Whether to compress outgoing messages. Every node accepts both compressed and uncompressed messages.
+
+    Unlike in memberlist this is off by default, because LZW in Python costs more time than the smaller packets save.
+    """
     versions: Versions = Versions()
 
     is_local_health_enabled: bool = True
-    """Lifeguard's first part: a slow node waits longer before it blames others."""
+    """Lifeguard's local health awareness: a slow node waits longer before it suspects others."""
     is_dynamic_suspicion_enabled: bool = True
-    """Lifeguard's second part: suspicion times shrink with confirmations; without it they are the minimum."""
+    """Lifeguard's dynamic suspicion: the timeout shrinks with confirmations. If off, it is always the minimum."""
     is_buddy_enabled: bool = True
-    """Lifeguard's third part: a suspect learns of the suspicion with the next ping."""
+    """Lifeguard's buddy system: a ping to a suspect also tells it that it is suspected."""
 
     def __post_init__(self) -> None:
         for name in ("probe_interval_s", "probe_timeout_s", "gossip_interval_s", "stream_timeout_s", "leave_timeout_s"):
@@ -172,7 +175,7 @@ class SwimConfig:
 
     @property
     def packet_room_bytes(self) -> int:
-        """Room for messages in a packet that joins several into a compound, without label and seal."""
+        """Space for the parts of a compound packet, before subtracting the label and encryption overhead."""
         return self.packet_size_bytes_max - COMPOUND_OVERHEAD_BYTES
 
 
@@ -185,7 +188,7 @@ def _require(config: Any, name: str, *, above: float | None = None, at_least: fl
 
 
 LAN = SwimConfig()
-"""Machines of one site: failures are declared 4 to 24 seconds after the first suspicion in a small cluster."""
+"""Preset for one site. In a small cluster, a failure is declared 4 to 24 seconds after the first suspicion."""
 
 WAN = SwimConfig(
     probe_interval_s=5.0,
@@ -198,7 +201,7 @@ WAN = SwimConfig(
     reconnect_interval_s=30.0,
     stream_timeout_s=30.0,
 )
-"""Links of high delay and loss."""
+"""Preset for links with high latency and packet loss."""
 
 LOCAL = SwimConfig(
     probe_timeout_s=0.2,
@@ -211,4 +214,4 @@ LOCAL = SwimConfig(
     reconnect_interval_s=3.0,
     stream_timeout_s=1.0,
 )
-"""Several processes on one machine."""
+"""Preset for several processes on one machine."""

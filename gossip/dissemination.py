@@ -30,19 +30,19 @@ class Disseminator:
         self._to_the_dead_ns = to_ns(kernel.config.gossip_to_the_dead_s)
 
     def spread(self, claim: Alive | Suspect | Dead) -> Ticket:
-        """Queues a claim; it replaces the one about the same node that is queued."""
+        """Queues a claim for gossip, replacing any queued claim about the same node."""
         self.wake()
         return self._kernel.updates.put(encode(claim), key=claim.node)
 
     def wake(self) -> None:
-        """Arms the rhythm; it sleeps while there is nothing to say."""
+        """Arms the gossip timer, which does not run while nothing is queued."""
         kernel = self._kernel
         if not kernel.timers.is_armed((TimerKind.GOSSIP, None)):
             ticks = max(0, (kernel.now_ns - self._phase_ns) // self._interval_ns + 1)
             kernel.timers.arm((TimerKind.GOSSIP, None), self._phase_ns + ticks * self._interval_ns)
 
     def on_gossip(self) -> None:
-        """One tick: a packet of updates to each of a few random members."""
+        """Sends a packet of queued updates to each of a few random members."""
         kernel = self._kernel
         for member in kernel.members.sample(kernel.config.gossip_nodes, self._wants_news):
             if not kernel.send_updates(member):
@@ -53,14 +53,14 @@ class Disseminator:
         self._finished(kernel.updates.take_finished())
 
     def _wants_news(self, member: Member) -> bool:
-        """Others that are present, and those declared dead lately, so that they can refute if that was wrong."""
+        """Whether to gossip to a member: other running members, and recently dead ones so that they can refute."""
         if member.state is MemberState.DEAD:
             return self._kernel.now_ns - member.changed_ns < self._to_the_dead_ns
         return member.state is not MemberState.LEFT and member.name != self._kernel.name
 
 
 class Synchronizer:
-    """Exchanges whole tables: with a random member now and then, and with failed ones, which may be a lost half.
+    """Schedules push/pull exchanges: with a random member, and with failed members in order to heal partitions.
 
     Args:
         exchange: starts an exchange with an endpoint.
@@ -77,19 +77,19 @@ class Synchronizer:
             kernel.timers.arm((TimerKind.PUSH_PULL, None), due_ns)
 
     def on_period(self) -> None:
-        """The periodic exchange; rarer in a large cluster, where each one is larger."""
+        """Runs the periodic exchange. The interval grows with the cluster, because each exchange is larger."""
         kernel = self._kernel
         self.with_anyone()
         interval_ns = self._interval_ns * push_pull_scale(len(kernel.members))
         kernel.timers.arm((TimerKind.PUSH_PULL, None), kernel.now_ns + interval_ns)
 
     def with_anyone(self) -> None:
-        """An exchange with one random member that is alive."""
+        """Starts an exchange with one random live member."""
         for member in self._kernel.members.sample(1, self._kernel.is_other_alive):
             self._exchange(member.endpoint)
 
     def remember(self, member: Member) -> None:
-        """A member failed: try it again from time to time, longer than the table remembers it."""
+        """Records a failed member for reconnect attempts, which continue after the member table has dropped it."""
         kernel = self._kernel
         if not self._reconnect_ns:
             return
@@ -100,13 +100,14 @@ class Synchronizer:
             kernel.timers.arm((TimerKind.RECONNECT, None), kernel.now_ns + self._reconnect_ns)
 
     def forget(self, name: NodeName) -> None:
-        """A member is back, or left by itself."""
+        """Stops the reconnect attempts to a member that has returned or left."""
         self._lost.pop(name, None)
 
     def on_reconnect(self) -> None:
-        """Tries one failed member.
+        """Tries to reconnect to one random failed member.
 
-        With many alive members each one tries more rarely, so the failed are tried at one rate at any cluster size.
+        The probability is failed / alive, so the cluster as a whole retries each failed member at the same rate,
+        whatever its size.
         """
         kernel = self._kernel
         expired_ns = kernel.now_ns - to_ns(kernel.config.reconnect_timeout_s)

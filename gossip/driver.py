@@ -23,21 +23,21 @@ class Core(Protocol[Out, Event]):
         """Does everything due at or before now."""
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted again."""
+        """Returns the time at which `tick` must be called next, or None if nothing is scheduled."""
 
     def take_outgoing(self) -> list[Out]:
-        """Directives since the last call."""
+        """Returns and clears the pending directives, which are requests for I/O."""
 
     def take_events(self) -> list[Event]:
-        """Events since the last call."""
+        """Returns and clears the pending events."""
 
 
 class CoreDriver(Generic[Out, Event]):
     """Keeps one core running in the current event loop.
 
     Args:
-        core: to be driven.
-        carry_out: gets each directive, in order.
+        core: the state machine to run.
+        carry_out: performs the I/O of each directive, in order.
         on_event: gets each event, in order, after the directives; it may call the core again.
         clock: nanoseconds that never go backwards.
     """
@@ -67,7 +67,8 @@ class CoreDriver(Generic[Out, Event]):
     def flush(self) -> None:
         """Carries out the directives of the core, and arms the timer for its next deadline.
 
-        Calls from within a directive or an event handler return at once: the outer flush goes round again.
+        A call from within a directive or an event handler returns immediately, because the outer flush repeats until
+        nothing is left.
         """
         if self._is_flushing or self._is_closed:
             return
@@ -79,7 +80,7 @@ class CoreDriver(Generic[Out, Event]):
         self._arm()
 
     def wake(self) -> None:
-        """Asks for a flush at the end of this turn of the loop; many calls make one flush."""
+        """Schedules a flush for the next loop iteration. Several calls share one flush."""
         if self._wake is None and not self._is_closed:
             self._wake = asyncio.get_running_loop().call_soon(self._on_wake)
 

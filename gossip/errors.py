@@ -5,7 +5,7 @@
     ├── PortTaken           another process listens on the port; nothing was started
     ├── BroadcastTooLarge   a message can never fit a packet; nothing was queued
     ├── JoinError           no endpoint answered; the agent keeps running
-    └── DecodeError         bytes that are no valid message; never leaves `Swim`, which turns it into an event
+    └── DecodeError         bytes that are not a valid message; never leaves `Swim`, which turns it into an event
 
 A peer's bad message raises an exception only inside the codec. The state machine counts it by `RejectReason`.
 """
@@ -42,12 +42,12 @@ class JoinError(GossipError):
 
 
 class RejectReason(enum.StrEnum):
-    """Why something that a peer sent was dropped. A closed set: it labels a metric."""
+    """The reason why a peer's input was dropped. The set is closed because it is used as a metric label."""
 
     TOO_LARGE = "too_large"
     """A length above its limit, or decompressed output above the limit."""
     MALFORMED = "malformed"
-    """Bytes that end early, are no msgpack, or hold fields of a wrong type or range."""
+    """The data is truncated, is not msgpack, or has a field of the wrong type or range."""
     UNKNOWN_TYPE = "unknown_type"
     """A message type that this version does not know."""
     NOT_SUPPORTED = "not_supported"
@@ -57,15 +57,15 @@ class RejectReason(enum.StrEnum):
     DEPTH = "depth"
     """Compound or compressed messages nested too deeply."""
     LABEL = "label"
-    """Another label, or none where one is wanted: a packet of another cluster."""
+    """The label differs from ours or is missing, so the packet belongs to another cluster."""
     DECRYPTION = "decryption"
-    """No key of the ring opens it, or it is plain where encryption is wanted."""
+    """No key in the keyring decrypts the data, or it is unencrypted although encryption is required."""
     VERSION = "version"
     """Protocol or application versions that can't work with ours."""
     WRONG_NAME = "wrong_name"
-    """A ping for a node of another name at our address."""
+    """A ping reached our address but is meant for a node with another name."""
     UNKNOWN_TARGET = "unknown_target"
-    """An indirect ping for, or from, a node that is no member."""
+    """An indirect ping, query or relay involves a node that is not a member."""
     INCARNATION = "incarnation"
     """An incarnation too far above the one known, or close to the end of its range."""
     CLOCK = "clock"
@@ -83,13 +83,13 @@ class RejectReason(enum.StrEnum):
     STREAM_TIMEOUT = "stream_timeout"
     """A stream that did not finish in time."""
     UNEXPECTED = "unexpected"
-    """A valid message that answers nothing that was asked."""
+    """A valid message that is not expected at this point of a stream."""
 
 
 class DecodeError(GossipError):
-    """Bytes from a peer that can't be used; no state was changed.
+    """A peer sent unusable bytes. No state was changed.
 
-    `reason` is the member of the closed set, `str()` adds the expected and the actual value.
+    `reason` is the `RejectReason`, and `str()` adds the expected and the actual value.
     """
 
     def __init__(self, reason: RejectReason, detail: str) -> None:

@@ -36,7 +36,7 @@ class EventStream:
         return self._events.popleft()
 
     def put(self, event: Event) -> bool:
-        """Adds an event; true if an older one had to go for it."""
+        """Adds an event. Returns True if the oldest event was dropped to make space."""
         is_full = len(self._events) >= EVENTS_WAITING_MAX
         if is_full:
             self._events.popleft()

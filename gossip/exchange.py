@@ -19,11 +19,10 @@ from gossip.outputs import CloseStream, JoinFinished, OpenStream, SendStream, St
 from gossip.streams import StreamReader, encode_for_stream, encode_table, seal_stream
 
 OUTBOUND_MAX = 128
-"""Streams that we opened and that still run: joins of a long list, one probe, one exchange."""
+"""Maximum number of open outbound streams, for joins, probes and exchanges together."""
 
 INBOUND_SIZE_BYTES_MAX = 32 * 1024 * 1024
-"""The bytes that all inbound streams together may have sent us before they are complete: a dozen tables of 10,000
-members at once."""
+"""Maximum total size of all incomplete inbound streams. It fits a dozen tables of 10,000 members."""
 
 
 class Purpose(enum.Enum):
@@ -47,8 +46,8 @@ class Exchanges:
     """All streams of one node.
 
     Args:
-        merge: takes a peer's table; returns why it was refused, or None.
-        stream_acked: takes the sequence number of a ping that was answered on a stream.
+        merge: merges a peer's table, and returns None or the reason for rejecting it.
+        stream_acked: called with the sequence number of a ping that was answered on a stream.
     """
 
     def __init__(
@@ -86,7 +85,7 @@ class Exchanges:
         return True
 
     def accept(self, source: Endpoint) -> StreamId | None:
-        """Takes a connection that a peer opened; None if there are too many: close it."""
+        """Registers an inbound connection. Returns None if there are too many, and the caller must then close it."""
         if self._inbound >= self._kernel.config.streams_max:
             self._kernel.reject(RejectReason.STREAMS_FULL, source, f"{self._inbound} inbound streams are open")
             return None
@@ -109,7 +108,7 @@ class Exchanges:
     # --- input
 
     def receive(self, stream: StreamId, data: bytes) -> None:
-        """Takes a chunk; chunks of a stream that is over are ignored."""
+        """Processes a received chunk. Chunks of a finished stream are ignored."""
         entry = self._streams.get(stream)
         if entry is None:
             return
@@ -139,12 +138,12 @@ class Exchanges:
                 )
 
     def closed(self, stream: StreamId, error: str | None) -> None:
-        """The connection ended or never came about."""
+        """Handles a connection that ended or could not be established."""
         if stream in self._streams:
             self._end(stream, error or "closed without an answer", tell_driver=False)
 
     def on_timeout(self, stream: StreamId) -> None:
-        """The stream took too long."""
+        """Closes a stream that exceeded its timeout."""
         entry = self._streams.get(stream)
         if entry is None:
             return
@@ -155,7 +154,7 @@ class Exchanges:
     def _on_request(self, stream: StreamId, entry: _Stream, message: Message) -> None:
         kernel = self._kernel
         if isinstance(message, PushPull):
-            # Our answer leaves before the merge: the peer is to see our own entries, not its own table again.
+            # Respond before merging, so that the peer receives our entries and not an echo of its own table.
             self._answer(stream, self._own_table(is_join=message.is_join))
             self._take_table(message, entry)
         elif isinstance(message, Ping):

@@ -10,24 +10,26 @@ from typing import NamedTuple, NewType
 from gossip.errors import ConfigError, DecodeError, RejectReason
 
 NodeName = NewType("NodeName", str)
-"""A node's name: unique in the cluster, at most 255 bytes of UTF-8. Bytes that are no UTF-8 become surrogate
-escapes."""
+"""A node's name: unique in the cluster, and at most 255 bytes. Invalid UTF-8 is kept as surrogate escapes."""
 
 NO_NAME = NodeName("")
 
 NAME_SIZE_BYTES_MAX = 255
-"""Names end up in every suspicion and death notice; longer ones would leave a packet no room for anything else."""
+"""Names are limited because every suspect and dead message contains two, and packets must fit other messages too."""
 
 META_SIZE_BYTES_MAX = 512
-"""The wire protocol's constant: every agent refuses an announcement with more."""
+"""A limit of the wire protocol: every agent rejects an alive message with more metadata."""
 
 INCARNATION_MAX = 2**32 - 1
 """Incarnations are u32 on the wire and must not wrap: other implementations wrap silently and then lose every
 comparison."""
 
 INCARNATION_CLAIM_MAX = INCARNATION_MAX - 2**16
-"""The highest incarnation accepted from anyone. The room above it stays free for refutations, so that a forged claim at
-this height can still be refuted 65,535 times."""
+"""The highest incarnation accepted in a claim about this node or an unknown node.
+
+The range above it is reserved for refutations, so a node can still refute 65,535 times after a forged claim at this
+limit.
+"""
 
 PORT_MAX = 65_535
 
@@ -69,7 +71,7 @@ def address_of(host: str) -> bytes:
     """The 4 or 16 bytes that announce `host` on the wire.
 
     Raises:
-        ConfigError: `host` is no IP address; nothing was changed.
+        ConfigError: `host` is not an IP address; nothing was changed.
     """
     try:
         return ipaddress.ip_address(host).packed
@@ -92,16 +94,16 @@ def host_of(address: bytes) -> str:
 
 
 def as_told(endpoint: Endpoint) -> Endpoint:
-    """An endpoint as others write it: there are many ways to write an address of IPv6.
+    """Returns an endpoint in the canonical spelling that peers derive from the wire, which matters for IPv6.
 
     Raises:
-        ConfigError: its host is no IP address.
+        ConfigError: the host is not an IP address.
     """
     return Endpoint(host_of(address_of(endpoint.host)), endpoint.port)
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an IP address, as `host_of` writes it, means this machine wherever it is read."""
+    """Whether an IP address in the format of `host_of` is a loopback address."""
     return host.startswith("127.") or host == "::1"
 
 
@@ -111,12 +113,12 @@ def name_bytes(name: NodeName) -> bytes:
 
 
 def name_of(raw: bytes) -> NodeName:
-    """The name in bytes from the wire; any bytes survive the round trip."""
+    """Decodes a name from the wire. Any bytes round-trip through `name_bytes`."""
     return NodeName(raw.decode("utf-8", "surrogateescape"))
 
 
 def check_name(name: str) -> NodeName:
-    """A name that can be announced.
+    """Validates a node name and returns it.
 
     Raises:
         ConfigError: it is empty or longer than 255 bytes.
@@ -128,7 +130,7 @@ def check_name(name: str) -> NodeName:
 
 
 def check_meta(meta: bytes) -> bytes:
-    """Metadata that can be announced.
+    """Validates the size of metadata and returns it.
 
     Raises:
         ConfigError: it is longer than 512 bytes.

@@ -50,8 +50,8 @@ class Kernel:
     """Shared state of one node's machine.
 
     Args:
-        rng: every random choice comes from it.
-        entropy: source of nonces; wanted if there is a keyring.
+        rng: the source of all random choices.
+        entropy: source of nonces; required if there is a keyring.
 
     Raises:
         ConfigError: a keyring without entropy.
@@ -85,7 +85,8 @@ class Kernel:
         self.events: list[Event] = []
         self.user_state: Callable[[], bytes] = bytes
         self.ack_payload: Callable[[], bytes] = bytes
-        self.is_established = False  # whether a member has probed us: then others know our name at our endpoint
+        # set once a member has probed us, which shows that others know our name and endpoint
+        self.is_established = False
         self._user_credit_bytes = 0
         self._packet_room = config.packet_room_bytes - self.layers.overhead_bytes
         self._sequence = rng.getrandbits(32)
@@ -98,11 +99,11 @@ class Kernel:
         self.events.append(event)
 
     def reject(self, reason: RejectReason, source: Endpoint | None, detail: str = "") -> None:
-        """Reports something of a peer that was dropped."""
+        """Emits `PacketRejected` for dropped input from a peer."""
         self.events.append(PacketRejected(reason, source, detail))
 
     def reject_error(self, error: DecodeError, source: Endpoint | None) -> None:
-        """Reports bytes of a peer that can't be used."""
+        """Emits `PacketRejected` for input from a peer that could not be decoded."""
         self.events.append(PacketRejected(error.reason, source, str(error)))
 
     # --- packets
@@ -130,10 +131,10 @@ class Kernel:
         return bool(parts)
 
     def pick_updates(self, room_bytes: int) -> list[bytes]:
-        """Updates for one packet: those of members first, then user messages, each with a fair share.
+        """Selects the membership updates and user messages for one packet.
 
-        While both wait, user messages get a quarter of the room. A longer one saves up its quarters until it fits, so
-        that a storm of membership news delays it but does not stop it.
+        If both kinds are queued, user messages earn a quarter of each packet's space as credit. A larger user message
+        accumulates credit until it fits, so a burst of membership updates delays it but cannot starve it.
         """
         if not self.updates and not self.user_messages:
             return []
@@ -170,17 +171,17 @@ class Kernel:
         self._stream += 1
         return StreamId(self._stream)
 
-    # --- membership facts that several parts need
+    # --- shared membership queries
 
     @property
     def local(self) -> Member:
         """This node's own entry."""
         member = self.members.get(self.name)
-        assert member is not None  # entered by the constructor of Swim and never forgotten
+        assert member is not None  # added by the constructor of `Swim` and never removed
         return member
 
     def is_other_alive(self, member: Member) -> bool:
-        """Whether an entry is another node that is alive: most random choices are among these."""
+        """Whether a member is alive and is not this node."""
         return member.is_alive and member.name != self.name
 
 

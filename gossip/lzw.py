@@ -16,7 +16,7 @@ _TABLE_SIZE = 1 << _WIDTH_MAX
 
 
 class _CodeWriter:
-    """Packs codes, and keeps the width of codes in step with that of a decoder."""
+    """Packs codes into bytes, and widens them at the same points as a decoder does."""
 
     __slots__ = ("_bit_count", "_bits", "high", "out", "width")
 
@@ -36,7 +36,7 @@ class _CodeWriter:
             self._bit_count -= 8
 
     def put_data(self, code: int) -> bool:
-        """Writes a code for data; true if the table must start over because it is full."""
+        """Writes a data code. Returns True if the table is full and must be reset."""
         self.put(code)
         self.high += 1
         if self.high == 1 << self.width:
@@ -85,7 +85,7 @@ def compress(data: bytes) -> bytes:
 def decompress(data: bytes, *, size_bytes_max: int) -> bytes:
     """Decodes the output of `compress`, up to its end code.
 
-    A leading clear code may be there or not: old encoders left it out. Bytes after the end code are ignored.
+    The leading clear code is optional, because old encoders omitted it. Bytes after the end code are ignored.
 
     Raises:
         DecodeError: `malformed` for an impossible code or a missing end, `too_large` for more output than allowed.
@@ -117,7 +117,7 @@ def decompress(data: bytes, *, size_bytes_max: int) -> bytes:
         if size > size_bytes_max:
             raise DecodeError(RejectReason.TOO_LARGE, f"decompressed to more than {size_bytes_max} bytes")
         out.append(entry)
-        # A full table without a clear code stays as it is; the codes go on at 12 bits.
+        # Without a clear code, a full table stops growing and the codes stay at 12 bits.
         if previous and len(table) < _TABLE_SIZE:
             table.append(previous + entry[:1])
         if len(table) == 1 << width and width < _WIDTH_MAX:
@@ -126,7 +126,7 @@ def decompress(data: bytes, *, size_bytes_max: int) -> bytes:
 
 
 def _entry(table: list[bytes], code: int, previous: bytes) -> bytes:
-    """The bytes of `code`, which may be the very entry that is about to be added."""
+    """Returns the bytes of `code`. It may refer to the entry that is about to be added (the KwKwK case)."""
     if code < len(table):
         return table[code]
     if code == len(table) and previous:

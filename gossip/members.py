@@ -17,10 +17,10 @@ from gossip.serf import decode_tags
 
 @dataclass(frozen=True, kw_only=True)
 class Member:
-    """The entry of a node at one moment.
+    """An immutable snapshot of one node's entry in the member table.
 
-    `address` is the form in which the node announced itself; `meta` is the application's and unread here.
-    `changed_ns` is when the state last changed, by this node's clock.
+    `address` holds the raw address bytes that the node announced. `meta` is application data that SWIM does not
+    interpret. `changed_ns` is the local time of the last change of `state`.
     """
 
     name: NodeName
@@ -34,12 +34,12 @@ class Member:
 
     @property
     def is_alive(self) -> bool:
-        """Whether it is neither suspect nor gone."""
+        """Whether the state is alive, and not suspect, dead or left."""
         return self.state is MemberState.ALIVE
 
     @property
     def is_present(self) -> bool:
-        """Whether it counts as running: alive or, until proven, suspect."""
+        """Whether the member is considered running, meaning alive or suspect."""
         return self.state in (MemberState.ALIVE, MemberState.SUSPECT)
 
     @cached_property
@@ -48,7 +48,7 @@ class Member:
         return decode_tags(self.meta)
 
     def announcement(self) -> Alive:
-        """The claim that this member is alive, as its owner makes it."""
+        """Returns the alive message that this member would send about itself."""
         return Alive(
             incarnation=self.incarnation,
             node=self.name,
@@ -60,7 +60,7 @@ class Member:
 
     @cached_property
     def entry(self) -> NodeState:
-        """The member as a table exchange shows it."""
+        """This member as an entry of a push/pull."""
         return NodeState(
             node=self.name,
             address=self.address,
@@ -73,7 +73,7 @@ class Member:
 
     @cached_property
     def packed_entry(self) -> bytes:
-        """The bytes of that entry. Kept: each exchange writes them, and compares them with the peer's bytes."""
+        """The encoded `entry`. It is cached because every exchange sends it and compares it with the peer's bytes."""
         return pack_node_state(self.entry)
 
 
@@ -102,12 +102,12 @@ class MemberTable:
         return self._members.get(name)
 
     def at(self, endpoint: Endpoint) -> Member | None:
-        """The entry that announced that endpoint last."""
+        """Returns the member that most recently announced this endpoint, or None."""
         name = self._names.get(endpoint)
         return None if name is None else self._members.get(name)
 
     def packed_entries(self) -> dict[bytes, NodeState]:
-        """All entries by the bytes with which a table exchange shows them.
+        """Returns the push/pull entries of all members, keyed by their encoded bytes.
 
         Complexity: O(members); rebuilt on each call, because keeping it up to date would cost more.
         """
@@ -127,14 +127,14 @@ class MemberTable:
         self._names[member.endpoint] = member.name
 
     def next_to_probe(self) -> NodeName | None:
-        """The next name in the probe order; None when a pass is complete: then `reshuffle`."""
+        """Returns the next name in the probe order, or None after a full pass. The caller must then `reshuffle`."""
         if self._probe_index >= len(self._probe_order):
             return None
         self._probe_index += 1
         return self._probe_order[self._probe_index - 1]
 
     def reshuffle(self, *, forget_before_ns: int) -> None:
-        """Starts a new pass in a new order, without the gone whose state changed before that time.
+        """Starts a new probe pass in random order, and drops members that died or left by `forget_before_ns`.
 
         Complexity: O(members).
         """
@@ -149,7 +149,8 @@ class MemberTable:
     def sample(self, count: int, wanted: Callable[[Member], bool]) -> list[Member]:
         """Up to `count` different members that `wanted` accepts, chosen at random.
 
-        In a large table it tries a few random places only, and so may find fewer than there are.
+        In a large table it examines only 3 x count random entries, so it may return fewer than `count` although more
+        qualify.
 
         Complexity: O(count) in a large table, O(members) in one smaller than 3 x count.
         """

@@ -31,7 +31,7 @@ class MessageType(enum.IntEnum):
 
 
 class MemberState(enum.IntEnum):
-    """The state of a member as a peer believes it; the numbers are the wire's."""
+    """A member's state as seen by one node. The values are those of the wire protocol."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -52,7 +52,7 @@ class Ping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IndirectPing:
-    """Asks the receiver to ping `node` at `target` and to pass on its ack; `nack` asks for a word on failure, too."""
+    """Asks the receiver to ping `node` at `target` and relay the ack. With `nack`, a failure is reported too."""
 
     sequence: int
     node: NodeName
@@ -66,7 +66,7 @@ class IndirectPing:
 
 @dataclass(frozen=True, slots=True)
 class Ack:
-    """Answers a ping. `payload` is the application's: Serf puts network coordinates there."""
+    """The response to a ping. `payload` is application data; Serf uses it for network coordinates."""
 
     sequence: int
     payload: bytes = b""
@@ -98,7 +98,7 @@ class Dead:
 
     @property
     def is_leave(self) -> bool:
-        """Whether the node said so itself."""
+        """Whether the node declared itself dead, which means that it left."""
         return self.accuser == self.node
 
 
@@ -138,7 +138,7 @@ class PushPull:
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A message of the application, unread."""
+    """An application message, which SWIM does not interpret."""
 
     payload: bytes
 

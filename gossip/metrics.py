@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from gossip.outputs import Event, MemberEvent, NameConflict, PacketRejected, ProbeFinished, Refuted
 
 MetricsHook = Callable[[str, float, Mapping[str, str]], None]
-"""Takes a name, a value (1 for counters) and attributes."""
+"""Called with a metric's name, its value (1 for counters) and its attributes."""
 
 Sample = tuple[str, float, Mapping[str, str]]
 
@@ -27,10 +27,11 @@ _NONE: Mapping[str, str] = {}
 
 
 def samples(event: Event, *, local_health: int) -> Sequence[Sample]:
-    """Changes of the metrics by one event.
+    """Returns the metric samples that one event produces.
 
     Args:
-        local_health: the score at this time; it can only have changed when a probe ended or a claim was refuted.
+        local_health: the current score. It is reported only for probes and refutations, because nothing else changes
+            it.
     """
     match event:
         case MemberEvent(change, _, _):

@@ -25,7 +25,7 @@ class SendDatagram:
 
 @dataclass(frozen=True, slots=True)
 class OpenStream:
-    """Connect, write `data`, then report the answer, and the end, under this id."""
+    """Connect and write `data`, then report received data and the end of the stream under this id."""
 
     stream: StreamId
     destination: Endpoint
@@ -42,7 +42,7 @@ class SendStream:
 
 @dataclass(frozen=True, slots=True)
 class CloseStream:
-    """Close a stream once all written bytes have left; report nothing more for it."""
+    """Close a stream after flushing the written bytes, and report nothing more for it."""
 
     stream: StreamId
 
@@ -54,22 +54,22 @@ class MemberChange(enum.StrEnum):
     """The kinds of change of a member."""
 
     JOINED = "joined"
-    """It is new, or back from dead or left."""
+    """The member is new, or has returned after it died or left."""
     UPDATED = "updated"
-    """Its metadata or address changed while it was present; a quick restart shows as this."""
+    """A running member's metadata or address changed. A quick restart is reported this way."""
     SUSPECTED = "suspected"
-    """A node got no answer from it; it has a while to refute."""
+    """The member failed a probe, and will be declared dead unless it refutes in time."""
     REFUTED = "refuted"
     """It was suspect and proved to be alive."""
     LEFT = "left"
-    """It departed by itself."""
+    """The member left gracefully."""
     DIED = "died"
     """It is declared failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberEvent:
-    """A change of one member; `previous` is the entry before it, None for a name not known before."""
+    """A change of one member. `previous` is its earlier entry, or None if the name was unknown."""
 
     change: MemberChange
     member: Member
@@ -96,14 +96,14 @@ class NameConflict:
 
 @dataclass(frozen=True, slots=True)
 class UserMessage:
-    """A message of the application, from a peer; the same one may come more than once."""
+    """An application message from a peer. The same message may be delivered more than once."""
 
     payload: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class UserState:
-    """State of the application that came with a peer's table; `is_join` if this node had asked to join there."""
+    """Application state from a peer's push/pull. `is_join` is True if the exchange was this node's join."""
 
     payload: bytes
     is_join: bool = False
@@ -111,9 +111,9 @@ class UserState:
 
 @dataclass(frozen=True, slots=True)
 class JoinFinished:
-    """The contact that `join` or a reconnect made with an endpoint; `error` is None if it answered and was merged.
+    """The result of a join attempt at one endpoint. `error` is None if its member table was received and merged.
 
-    A name on the list of `AgentConfig.join` that has no address is reported in the same way.
+    A name in `AgentConfig.join` that cannot be resolved is reported in the same way.
     """
 
     endpoint: Endpoint
@@ -122,7 +122,7 @@ class JoinFinished:
 
 @dataclass(frozen=True, slots=True)
 class LeaveFinished:
-    """The notice of leaving was sent often enough, or its time is up: the sockets may close."""
+    """The leave message was gossiped often enough, or the leave timed out. The sockets can now be closed."""
 
     is_complete: bool
 
@@ -133,7 +133,7 @@ class ProbeOutcome(enum.StrEnum):
     ACKED = "acked"
     """The member answered the direct ping, or another member reached it for us."""
     STREAM_ONLY = "stream_only"
-    """It answered over TCP but not over UDP: look at the network's UDP rules."""
+    """The member responded over TCP but not over UDP. Check the firewall rules for UDP."""
     FAILED = "failed"
 
 
@@ -141,7 +141,7 @@ class ProbeOutcome(enum.StrEnum):
 class ProbeFinished:
     """One probe round is over; `duration_ns` is the round trip if it was acked.
 
-    `payload` comes from the application of the target, in a direct answer; empty if others had to help.
+    `payload` is the application data in the target's ack. It is empty unless the direct ping was acked in time.
     """
 
     target: NodeName
@@ -152,21 +152,21 @@ class ProbeFinished:
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """This node contradicted a claim about itself, with this incarnation."""
+    """This node refuted a claim about itself by announcing this incarnation."""
 
     incarnation: int
 
 
 @dataclass(frozen=True, slots=True)
 class Established:
-    """A member probed this node for the first time: the others know its name at its address. Comes once."""
+    """A member probed this node for the first time at its current address, so the cluster knows about it."""
 
 
 @dataclass(frozen=True, slots=True)
 class UserEvent:
-    """An event of the application that reached everybody in a Serf cluster; each one comes once.
+    """An application event that was broadcast to a Serf cluster. Each event is delivered once.
 
-    `time` is the cluster's event clock. `can_coalesce` means that only the newest of this name matters.
+    `time` is the event's Lamport time. `can_coalesce` means that only the newest event with this name matters.
     """
 
     name: str
@@ -177,7 +177,7 @@ class UserEvent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
-    """A question of the application to this node. `deadline_ns` is by this node's clock: later answers are lost."""
+    """An application query addressed to this node. A response must be sent by `deadline_ns`, in local time."""
 
     name: str
     payload: bytes
@@ -190,22 +190,22 @@ class Query:
     responder: "Callable[[Query, bytes], None] | None" = field(default=None, compare=False, repr=False)
 
     def respond(self, payload: bytes) -> None:
-        """Answers; later than the deadline nothing is sent. Works on events that an agent gave out.
+        """Sends a response, unless the deadline has passed. Works only on events that came from an `Agent`.
 
         Raises:
-            BroadcastTooLarge: the answer does not fit; nothing was sent.
+            BroadcastTooLarge: the response exceeds the size limit; nothing was sent.
         """
         if self.responder is not None:
             self.responder(self, payload)
 
 
 QueryId = tuple[int, int]
-"""Names one question of this node: its time and its number."""
+"""Identifies one of this node's queries by its Lamport time and its random number."""
 
 
 @dataclass(frozen=True, slots=True)
 class QueryResponse:
-    """The answer of a member, or its ack: then `is_ack` is true."""
+    """A member's response to a query, or its acknowledgement of receipt if `is_ack` is True."""
 
     query: QueryId
     node: NodeName
@@ -215,14 +215,14 @@ class QueryResponse:
 
 @dataclass(frozen=True, slots=True)
 class QueryFinished:
-    """The time for answers is over."""
+    """A query has ended, and no more responses are accepted."""
 
     query: QueryId
 
 
 @dataclass(frozen=True, slots=True)
 class KeyringChanged:
-    """A query of an operator changed the keys; an application that keeps them in a file should write it again."""
+    """An operator's query changed the keyring. An application that stores the keys in a file should rewrite it."""
 
     operation: str
 

@@ -29,17 +29,19 @@ COMPOUND_PARTS_MAX = 255
 """The count is one byte."""
 
 COMPOUND_OVERHEAD_BYTES = 2
-"""Type and count; each part costs as much again for its length."""
+"""The type byte and the count byte. Each part needs two more bytes for its length."""
 
 _DEPTH_MAX = 4
-"""Senders nest twice at most: a compound inside a compressed message. Twice that leaves room for surprises."""
+"""Maximum nesting depth. Real senders nest only two levels: a compound inside a compressed message."""
 
 _EXPANDED_SIZE_BYTES_MAX = 4 * PACKET_SIZE_BYTES_MAX
-"""All that the layers of one packet may expand to together. An honest packet is 1,400 bytes before compression."""
+"""Maximum total decompressed size of one packet. A normal packet has 1,400 bytes before compression."""
 
 _PARTS_MAX = 1_024
-"""All parts of one packet together: four full compounds. Without it 64 KiB could hold 32,000 empty parts to complain
-about."""
+"""Maximum number of parts in one packet, about four full compounds.
+
+Without this limit, 64 KiB could hold 32,000 empty parts, each of which would be reported as an error.
+"""
 
 _CRC_HEADER = struct.Struct(">BI")
 
@@ -55,10 +57,10 @@ class Opened:
 
 
 def compound(parts: Sequence[bytes]) -> bytes:
-    """Joins messages into one; a single message stays bare.
+    """Joins messages into a compound message. A single message is returned unwrapped.
 
     Args:
-        parts: 1 to 255 messages, none of them empty: old agents crash on an empty part.
+        parts: 1 to 255 messages, none of them empty, because old agents crash on an empty part.
     """
     if len(parts) == 1:
         return parts[0]
@@ -67,15 +69,15 @@ def compound(parts: Sequence[bytes]) -> bytes:
 
 
 def wrap_compressed(message: bytes) -> bytes:
-    """The compress message around `message`."""
+    """Compresses a message and wraps it in a `COMPRESS` message."""
     return bytes((MessageType.COMPRESS,)) + pack({"Algo": 0, "Buf": lzw.compress(message)})
 
 
 def unwrap_compressed(body: object, *, size_bytes_max: int) -> bytes:
-    """The bytes that the map of a compress message expands to.
+    """Decompresses the decoded map of a `COMPRESS` message.
 
     Raises:
-        DecodeError: an unknown algorithm, bad data, or too much of it.
+        DecodeError: the algorithm is unknown, the data is corrupt, or the result is too large.
     """
     fields = check_map(body)
     if read_uint(fields, b"Algo", 255):
@@ -112,11 +114,11 @@ class PacketLayers:
         object.__setattr__(self, "overhead_bytes", label_size + sealing)
 
     def seal(self, parts: Sequence[bytes], *, crc: bool) -> bytes:
-        """One datagram that holds all `parts`.
+        """Builds one datagram from all `parts`, applying compression, checksum, encryption and label as configured.
 
         Args:
             parts: 1 to 255 encoded messages.
-            crc: whether the receiver is known to check it.
+            crc: whether to add a checksum, which the receiver must support.
         """
         packet = compound(parts)
         if self.compression:
@@ -131,10 +133,10 @@ class PacketLayers:
         return add_label(packet, self.label)
 
     def open(self, datagram: bytes) -> Opened:
-        """The messages of a datagram; a part of a compound that can't be used does not spoil the others.
+        """Decodes the messages of a datagram. An invalid part of a compound does not affect the other parts.
 
         Raises:
-            DecodeError: nothing of it can be used.
+            DecodeError: the whole datagram is invalid.
         """
         if len(datagram) > PACKET_SIZE_BYTES_MAX:
             raise DecodeError(RejectReason.TOO_LARGE, f"a datagram of {len(datagram)} bytes")
@@ -191,7 +193,7 @@ def _unfold(packet: bytes) -> Opened:
 
 
 def _split(data: bytes, rejected: list[DecodeError]) -> list[bytes]:
-    """The parts of a compound; those that fit if the data ends early."""
+    """Returns the parts of a compound. If it is truncated, returns the complete parts and appends to `rejected`."""
     count = data[1] if len(data) > 1 else 0
     body = COMPOUND_OVERHEAD_BYTES + 2 * count
     if not count or body > len(data):

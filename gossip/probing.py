@@ -22,8 +22,7 @@ from gossip.outputs import Established, ProbeFinished, ProbeOutcome
 from gossip.versions import PROTOCOL_CRC, PROTOCOL_NACK, PROTOCOL_STREAM_PING, protocol_max
 
 RELAYS_MAX = 512
-"""Pings in flight on behalf of others. Each lives for one probe timeout; a member with 512 failing peers has worse
-trouble."""
+"""Maximum number of indirect pings in flight on behalf of other members. Each lasts at most one probe timeout."""
 
 
 @dataclass(slots=True)
@@ -48,7 +47,7 @@ class Prober:
     """The failure detector of one node.
 
     Args:
-        suspect: called with the member that no node reached.
+        suspect: called with a member that failed both the direct and the indirect probes.
         open_stream_ping: opens a stream to a member with a ping in it; the ack comes back through `stream_acked`.
     """
 
@@ -72,7 +71,7 @@ class Prober:
     # --- rounds
 
     def on_period(self, due_ns: int) -> None:
-        """Starts a round; periods that passed while one was running, or while we slept, are skipped."""
+        """Starts a probe round unless one is running. Periods missed during a stall are skipped."""
         kernel = self._kernel
         if self._round is None:
             target = self._next_target()
@@ -103,7 +102,7 @@ class Prober:
         deadline_ns = kernel.now_ns + kernel.awareness.scale_ns(self._interval_ns)
         kernel.timers.arm((TimerKind.PROBE_DEADLINE, None), deadline_ns)
         if target.state is MemberState.SUSPECT and kernel.config.is_buddy_enabled:
-            # The suspect hears of the suspicion at once, and its refutation rides on the ack.
+            # Buddy system: tell the suspect directly, so that it can piggyback its refutation on the ack.
             suspect = Suspect(target.incarnation, target.name, kernel.name)
             crc = protocol_max(target.versions) >= PROTOCOL_CRC
             kernel.send(target.endpoint, [encode(ping), encode(suspect)], crc=crc)
@@ -111,7 +110,7 @@ class Prober:
             kernel.send_direct(target.endpoint, ping)
 
     def on_timeout(self) -> None:
-        """The direct ping was not answered in time: ask others, and try a stream."""
+        """Handles a direct ping that timed out, by sending indirect pings and a TCP ping."""
         kernel, current = self._kernel, self._round
         if current is None:
             return
@@ -138,7 +137,7 @@ class Prober:
             self._open_stream_ping(target, ping)
 
     def on_deadline(self) -> None:
-        """The round is over without an ack."""
+        """Ends a round that received no ack over UDP."""
         current = self._round
         if current is None:
             return
@@ -149,7 +148,8 @@ class Prober:
         missing = current.nacks_expected - current.nacks_received
         kernel.awareness.add(missing if current.nacks_expected else 1)
         self._finish(current, ProbeOutcome.FAILED)
-        # As it was when the round began: if it refuted something meanwhile, it is alive and must not be suspected.
+        # Use the entry from the start of the round. If the member has refuted since, its incarnation is higher and this
+        # suspicion is ignored.
         self._suspect(current.target)
 
     def _finish(self, current: _Round, outcome: ProbeOutcome, *, payload: bytes = b"") -> None:
@@ -161,13 +161,16 @@ class Prober:
             kernel.awareness.add(-1)
         kernel.emit(ProbeFinished(current.target.name, outcome, kernel.now_ns - current.started_ns, payload))
 
-    # --- answers
+    # --- responses
 
     def on_ack(self, ack: Ack) -> None:
-        """An ack of our round, or one to be passed on; any other is late, which is usual when several helpers reply."""
+        """Handles an ack for our round, or relays an ack for an indirect ping.
+
+        Other acks are ignored. They are late, which is normal if several helpers reply.
+        """
         current = self._round
         if current is not None and ack.sequence == current.sequence:
-            # Behind a helper or after a second try, the time taken is no round trip of the answer's sender.
+            # Drop the payload after indirect pings were sent, because the elapsed time is then not a round-trip time.
             payload = ack.payload if current.is_direct else b""
             self._finish(current, ProbeOutcome.ACKED, payload=payload)
             return
@@ -178,18 +181,18 @@ class Prober:
         self._kernel.send_direct(relay.requester, Ack(relay.sequence))
 
     def on_nack(self, nack: Nack) -> None:
-        """A helper is alive and did not reach the target either."""
+        """Records that a helper is responsive but could not reach the target either."""
         current = self._round
         if current is not None and nack.sequence == current.sequence:
             current.nacks_received = min(current.nacks_received + 1, current.nacks_expected)
 
     def on_stream_ack(self, sequence: int) -> None:
-        """The target answered on a stream; it counts at the deadline, since gossip goes by datagrams."""
+        """Records an ack over TCP. The round still runs until its deadline, to find out whether UDP works."""
         current = self._round
         if current is not None and sequence == current.sequence:
             current.is_stream_acked = True
 
-    # --- pings of others
+    # --- pings from other members
 
     def on_ping(self, ping: Ping, source: Endpoint) -> None:
         """Answers a ping that is meant for us."""
@@ -203,7 +206,10 @@ class Prober:
         self._kernel.send_direct(reply_to, Ack(ping.sequence, self._kernel.ack_payload()))
 
     def on_indirect_ping(self, request: IndirectPing, source: Endpoint) -> None:
-        """Pings a member for another member; never another address: third parties are not reached by way of us."""
+        """Pings a member on behalf of another member.
+
+        Both must be known members, so that this node cannot be used to send packets to third parties.
+        """
         kernel = self._kernel
         target = kernel.members.get(request.node)
         requester = self._reply_to(request, source)
@@ -219,7 +225,7 @@ class Prober:
         kernel.send_direct(Endpoint(target.endpoint.host, port), ping)
 
     def on_relay_timeout(self, sequence: int) -> None:
-        """The target of an indirect ping was silent; a later ack is dropped."""
+        """Ends an unanswered indirect ping, and sends a nack if one was requested. A later ack is dropped."""
         relay = self._relays.pop(sequence, None)
         if relay is not None and relay.wants_nack:
             self._kernel.send_direct(relay.requester, Nack(relay.sequence))
@@ -230,9 +236,10 @@ class Prober:
         return Ping(number, target, local.address, local.endpoint.port, self._kernel.name)
 
     def _reply_to(self, request: Ping | IndirectPing, source: Endpoint) -> Endpoint:
-        """Where to answer: the sender's announced endpoint, if that is where it is, or a member's own.
+        """Returns the address for a reply.
 
-        A packet that names some third party as its sender is answered to where it really came from.
+        This is the endpoint named in the request if it is on the sending host or belongs to a member. Otherwise it is
+        the packet's source, so that a forged request cannot direct replies at a third party.
         """
         if not request.source_address or not request.source_port:
             return source

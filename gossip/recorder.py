@@ -53,7 +53,7 @@ class Recorder:
         self.counters = Counters()
 
     def record(self, event: Event, *, local_health: int) -> None:
-        """Takes one event, and the health score at its time."""
+        """Records one event, with the current local health score."""
         self._count(event)
         if self._metrics is not None:
             for sample in samples(event, local_health=local_health):
@@ -81,7 +81,7 @@ class Recorder:
                 pass
 
     def _log_rejected(self, reason: RejectReason, source: Endpoint | None, detail: str) -> None:
-        """Anyone can cause these, so there is one line per reason and interval."""
+        """Logs at most one line per reason and interval, because any sender can cause rejections."""
         now = time.monotonic()
         if now >= self._log_after.get(reason, 0.0):
             self._log_after[reason] = now + _REJECT_LOG_INTERVAL_S

@@ -18,7 +18,7 @@ REFUTATIONS_BURST = 8
 
 
 class Refuter:
-    """Keeps this node's own entry true in the eyes of others."""
+    """Announces this node, and refutes false claims about it."""
 
     def __init__(self, kernel: Kernel, disseminator: Disseminator) -> None:
         self._kernel = kernel
@@ -30,17 +30,20 @@ class Refuter:
         self._owed: int | None = None
 
     def announce(self) -> None:
-        """Spreads this node's own entry."""
+        """Queues an alive message with this node's current entry."""
         self._disseminator.spread(self._kernel.local.announcement())
 
     def begin_again(self) -> None:
-        """This node has another address: it is new there, and its former one holds the name until it is found dead."""
+        """Announces this node after an address change.
+
+        The old address holds the name until it is declared dead, so a table exchange is scheduled too.
+        """
         self._kernel.is_established = False
         self.announce()
         self._exchange_soon()
 
     def on_alive(self, claim: Alive) -> None:
-        """A message announces this node: an echo of ourselves, of a former run, or another node of our name."""
+        """Handles an alive message with our name: our own echo, an earlier run, or another node with the same name."""
         local = self._kernel.local
         endpoint = Endpoint(host_of(claim.address), claim.port)
         if self.is_leaving:
@@ -53,10 +56,10 @@ class Refuter:
             self.refute(claim.incarnation)
 
     def refute(self, incarnation: int) -> None:
-        """Announces this node with an incarnation above that of the claim, which the caller found not to be older.
+        """Announces this node with an incarnation above the claim's. The caller has checked that the claim is current.
 
-        Beyond one per probe interval, after a burst, a refutation waits for its turn and then answers all claims that
-        came meanwhile: a flood of forged ones must not become a flood of announcements by the whole cluster.
+        A token bucket allows a burst and then one refutation per probe interval. A deferred refutation covers all
+        claims that arrived in the meantime. This keeps a flood of forged claims from causing a flood of gossip.
         """
         if not self._take_token():
             self._owed = incarnation if self._owed is None else max(self._owed, incarnation)
@@ -72,7 +75,7 @@ class Refuter:
         self._kernel.emit(Refuted(raised))
 
     def on_turn(self) -> None:
-        """The refutation that had to wait."""
+        """Sends the refutation that the rate limit deferred, if it is still needed."""
         owed, self._owed = self._owed, None
         if owed is not None and owed >= self._kernel.local.incarnation:
             self.refute(owed)
@@ -85,7 +88,7 @@ class Refuter:
         return has_one
 
     def on_table(self, states: Iterable[NodeState]) -> None:
-        """Looks for a former run of ours that a peer suspects at another address: it still blocks the name."""
+        """Detects an earlier run of this node at another address, which blocks our name while it is suspect."""
         for state in states:
             if state.node == self._kernel.name and state.state is MemberState.SUSPECT:
                 endpoint = Endpoint(host_of(state.address), state.port)
@@ -93,7 +96,7 @@ class Refuter:
                     self._on_name_conflict(endpoint)
 
     def _on_name_conflict(self, other: Endpoint) -> None:
-        """Our name at another address: a former run of ours, or another node.
+        """Handles our name at another address, which is either an earlier run of this node or a different node.
 
         The node that the members probe holds the name, and they report the other node to it. If we are the second node,
         the holder may be a former run that will soon be declared dead. A member must then learn of us, so we keep

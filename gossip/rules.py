@@ -41,7 +41,7 @@ class Claim(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """Where a claim leads, the event of it, and whether its incarnation must be higher than the one known."""
+    """The resulting state, the event to emit, and whether the claim needs a higher incarnation than the entry."""
 
     state: MemberState
     change: MemberChange | None
@@ -52,34 +52,36 @@ _A, _S, _D, _L = MemberState.ALIVE, MemberState.SUSPECT, MemberState.DEAD, Membe
 
 TRANSITIONS = MappingProxyType(
     {
-        # A name not known before: only life makes an entry.
+        # Only an alive claim creates an entry for an unknown name.
         (None, Claim.ALIVE): Transition(_A, MemberChange.JOINED, needs_newer=False),
-        # Life needs a higher incarnation, whatever it meets.
+        # An alive claim needs a higher incarnation, whatever the current state.
         (_A, Claim.ALIVE): Transition(_A, None, needs_newer=True),  # UPDATED if metadata or address changed
         (_S, Claim.ALIVE): Transition(_A, MemberChange.REFUTED, needs_newer=True),
         (_D, Claim.ALIVE): Transition(_A, MemberChange.JOINED, needs_newer=True),
         (_L, Claim.ALIVE): Transition(_A, MemberChange.JOINED, needs_newer=True),
-        # Doubt wins at the same incarnation.
+        # A suspect claim wins over alive at the same incarnation.
         (_A, Claim.SUSPECT): Transition(_S, MemberChange.SUSPECTED, needs_newer=False),
         (_S, Claim.SUSPECT): Transition(_S, None, needs_newer=False),  # a confirmation, if the accuser is new
-        # Death wins over both. Dead and left members stay so until they are alive again.
+        # Dead and left win over alive and suspect. Only a newer alive claim ends these states.
         (_A, Claim.DEAD): Transition(_D, MemberChange.DIED, needs_newer=False),
         (_S, Claim.DEAD): Transition(_D, MemberChange.DIED, needs_newer=False),
         (_A, Claim.LEFT): Transition(_L, MemberChange.LEFT, needs_newer=False),
         (_S, Claim.LEFT): Transition(_L, MemberChange.LEFT, needs_newer=False),
     }
 )
-"""All transitions of an entry of another node; a pair that is missing changes nothing. A node's own entry has no row
-here: claims about itself are refuted, see `refutation`."""
+"""The transitions of another node's entry, by (state, claim). A claim without a row has no effect.
+
+Claims about this node itself are handled by `refutation`.
+"""
 
 
 class Rules:
-    """Decides about claims, and watches over suspicions.
+    """Applies claims to the member table, and runs the suspicion timers.
 
     Args:
-        disseminator: sends on a claim that changed the table.
+        disseminator: gossips the claims that changed the table.
         synchronizer: is notified of members that failed or came back.
-        refuter: takes the claims about this node.
+        refuter: handles the claims about this node.
     """
 
     def __init__(
@@ -99,14 +101,15 @@ class Rules:
     # --- claims
 
     def on_alive(self, claim: Alive, source: Endpoint) -> None:
-        """A member announces itself, or another one passes that on."""
+        """Handles an alive claim, sent by the member itself or gossiped by another member."""
         if claim.node == self._name:
             self._refuter.on_alive(claim)
             return
         known = self._members.get(claim.node)
         endpoint = Endpoint(host_of(claim.address), claim.port)
         if known is not None and claim.incarnation < known.incarnation:
-            # From another member it would be old news: a member may have had another address before.
+            # Report a conflict only for a first-hand claim. A gossiped one may just carry the member's previous
+            # address.
             if endpoint != known.endpoint and known.is_present and is_first_hand(claim, source):
                 self._admission.report_conflict(claim, endpoint, known)
             return
@@ -140,7 +143,7 @@ class Rules:
         self._disseminator.spread(claim)
 
     def on_accusation(self, claim: Suspect | Dead, source: Endpoint) -> None:
-        """A suspicion, a declaration of death, or a notice of leaving."""
+        """Handles a suspect, dead or leave claim."""
         known = self._members.get(claim.node)
         if known is None or claim.incarnation < known.incarnation:
             return
@@ -165,7 +168,7 @@ class Rules:
         self._disseminator.spread(claim)
 
     def _set(self, new: Member, old: Member | None, change: MemberChange | None) -> None:
-        """Enters a new value of another node, and starts or ends its suspicion."""
+        """Stores another node's new entry, cancels any running suspicion of it, and emits the change."""
         self._suspicions.pop(new.name, None)
         self._timers.cancel((TimerKind.SUSPICION, new.name))
         self._members.put(new)
@@ -177,7 +180,7 @@ class Rules:
             self._kernel.emit(MemberEvent(change, new, old))
 
     def suspect_silent(self, member: Member) -> None:
-        """No node reached a member in a probe round."""
+        """Suspects a member that failed a probe round."""
         claim = Suspect(member.incarnation, member.name, self._name)
         self.on_accusation(claim, self._kernel.local.endpoint)
 
@@ -194,22 +197,22 @@ class Rules:
         self._timers.arm((TimerKind.SUSPICION, member.name), suspicion.deadline_ns)
 
     def _confirm(self, member: Member, claim: Suspect | Dead) -> None:
-        """One more accuser shortens the suspicion, and the news is worth passing on."""
+        """Counts a confirmation. A new accuser shortens the suspicion timeout, and its claim is gossiped."""
         suspicion = self._suspicions[member.name]
         if suspicion.confirm(claim.accuser):
             self._timers.arm((TimerKind.SUSPICION, member.name), suspicion.deadline_ns)
             self._disseminator.spread(claim)
 
     def on_suspicion_over(self, name: NodeName) -> None:
-        """The time that a suspect had to refute is over."""
+        """Declares a suspect dead, because it did not refute before the timeout."""
         member = self._members.get(name)
         if member is not None and member.state is MemberState.SUSPECT:
             self.on_accusation(Dead(member.incarnation, name, self._name), self._kernel.local.endpoint)
 
-    # --- tables of others
+    # --- push/pull
 
     def merge(self, table: PushPull, peer: Endpoint) -> str | None:
-        """Applies a peer's table as claims; returns why it was refused as a whole, or None."""
+        """Applies a peer's table as claims. Returns None, or the reason if the whole table was rejected."""
         news = [state for state in table.states if not self._is_known(state)]
         if len(news) == len(table.states) and not self._speak_with_any(news):
             self._kernel.reject(RejectReason.VERSION, peer, "no member of the peer's table has compatible versions")
@@ -223,26 +226,27 @@ class Rules:
         return None
 
     def _is_known(self, state: NodeState) -> bool:
-        """Whether an entry is the very one that the table holds, and so no claim; a suspicion is one by another peer.
+        """Whether a peer's entry equals ours and can be skipped. Suspect entries are never skipped.
 
-        Entries that were read as bytes that we know are identical, not just equal.
+        A suspect entry counts as a confirmation. The check uses identity, because the stream reader returns our own
+        object for bytes that match our entry.
         """
         member = self._members.get(state.node)
         return member is not None and member.entry is state and state.state is not MemberState.SUSPECT
 
     def _speak_with_any(self, states: Iterable[NodeState]) -> bool:
-        """Whether a table has a live member that we can speak with, or no live member at all."""
+        """Whether a table has a live member with compatible versions, or has no live member at all."""
         alive = [state for state in states if state.state is MemberState.ALIVE]
         return not alive or any(are_compatible(self._config.versions.wire, state.versions) for state in alive)
 
 
 def is_first_hand(claim: Alive, source: Endpoint) -> bool:
-    """Whether a node announces itself; on a stream only the host can be compared."""
+    """Whether a claim came from the announced host. Ports are ignored, because a stream's source port is arbitrary."""
     return host_of(claim.address) == source.host
 
 
 def claims_in(states: Iterable[NodeState], *, receiver: NodeName) -> Iterator[Alive | Suspect | Dead]:
-    """Entries of a peer's table as claims.
+    """Converts the entries of a peer's table to claims.
 
     A member that the peer lists as dead becomes only suspect, because the peer itself may be partitioned. This gives
     the member time to refute. It is also how a restarted node learns the old claims about itself.

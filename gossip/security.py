@@ -14,7 +14,7 @@ LABEL_SIZE_BYTES_MAX = 255
 """Its length is one byte on the wire."""
 
 KEYS_MAX = 16
-"""Every key is tried on every packet that does not open; a rotation needs two, a slow one perhaps three."""
+"""Maximum number of keys. An undecryptable packet costs one attempt per key, and a rotation needs two or three."""
 
 NONCE_SIZE_BYTES = 12
 _TAG_SIZE_BYTES = 16
@@ -27,7 +27,7 @@ VERSION_PLAIN = 1
 
 
 def add_label(data: bytes, label: bytes) -> bytes:
-    """Puts the label header in front; no label, no header."""
+    """Prepends the label header, unless the label is empty."""
     if not label:
         return data
     return bytes((MessageType.LABEL, len(label))) + label + data
@@ -48,7 +48,7 @@ def strip_label(data: bytes) -> tuple[bytes, bytes]:
 
 
 class Keyring:
-    """The keys of a cluster: the first one seals, every one may open.
+    """The encryption keys of a cluster. The first (primary) key encrypts, and every key is tried for decryption.
 
     Raises:
         ConfigError: a key that is not 16, 24 or 32 bytes long, too many keys, or none.
@@ -70,7 +70,7 @@ class Keyring:
         return tuple(self._ciphers)
 
     def install(self, key: bytes) -> None:
-        """Adds a key that may open; one that is already there stays as it is.
+        """Adds a key for decryption. Adding an installed key has no effect.
 
         Raises:
             ConfigError: wrong length, or the ring is full; the ring is unchanged.
@@ -82,7 +82,7 @@ class Keyring:
         self._ciphers[key] = _Aead(key)
 
     def use(self, key: bytes) -> None:
-        """Makes an installed key the one that seals.
+        """Makes an installed key the primary key.
 
         Raises:
             ConfigError: it is not installed; the ring is unchanged.
@@ -93,22 +93,22 @@ class Keyring:
         self._ciphers = {key: self._ciphers[key], **rest}
 
     def remove(self, key: bytes) -> None:
-        """Forgets a key; an unknown one is no error.
+        """Removes a key. Removing an unknown key has no effect.
 
         Raises:
-            ConfigError: it is the one that seals; the ring is unchanged.
+            ConfigError: it is the primary key; the ring is unchanged.
         """
         if key == self.keys[0]:
             raise ConfigError("the primary key can't be removed; make another one primary first")
         self._ciphers.pop(key, None)
 
     def seal(self, plain: bytes, *, nonce: bytes, associated: bytes, version: int = VERSION_PLAIN) -> bytes:
-        """Seals with the primary key.
+        """Encrypts with the primary key.
 
         Args:
             nonce: 12 bytes that are never used twice with one key.
-            associated: data bound to the packet without being in it.
-            version: 1, or 0 for peers of protocol version 1, which want padding.
+            associated: associated data, which is authenticated but not included in the result.
+            version: 1, or 0 for peers of protocol version 1, which require padding.
         """
         if version == VERSION_PADDED:
             padding = _BLOCK_SIZE_BYTES - len(plain) % _BLOCK_SIZE_BYTES
@@ -118,15 +118,15 @@ class Keyring:
 
     @staticmethod
     def sealed_size_bytes(plain_size_bytes: int, *, version: int) -> int:
-        """The size of so many bytes when they are sealed."""
+        """Returns the size of a plaintext of this size after encryption."""
         padding = _BLOCK_SIZE_BYTES - plain_size_bytes % _BLOCK_SIZE_BYTES if version == VERSION_PADDED else 0
         return SEALED_OVERHEAD_BYTES + plain_size_bytes + padding
 
     def open(self, sealed: bytes, *, associated: bytes) -> bytes:
-        """Opens with whichever key fits.
+        """Decrypts with the first key that works.
 
         Raises:
-            DecodeError: `decryption`: no key does, or it is no sealed packet.
+            DecodeError: `decryption`: no key works, or the data is not an encrypted packet.
         """
         if len(sealed) < SEALED_OVERHEAD_BYTES or sealed[0] > VERSION_PLAIN:
             raise DecodeError(RejectReason.DECRYPTION, "expected a sealed packet")

@@ -35,7 +35,7 @@ _FRAME_HEADER = struct.Struct(">BI")
 _LABEL_BODY = 2
 
 KnownStates = Callable[[], Mapping[bytes, NodeState]]
-"""Gives the entries that a node knows, by the bytes that a push/pull shows them with."""
+"""Returns this node's push/pull entries, keyed by their encoded bytes."""
 
 _UNPACK_ERRORS = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 
@@ -44,7 +44,7 @@ def encode_push_pull(message: PushPull, *, signed_integers: bool = False) -> byt
     """Writes a push/pull with its type byte.
 
     Args:
-        signed_integers: write counts above 127 as newer peers do; every reader takes both forms.
+        signed_integers: encode counts above 127 as signed integers, as newer peers do. All readers accept both.
     Complexity: O(states).
     """
     packed = [pack_node_state(state) for state in message.states]
@@ -77,7 +77,7 @@ def _pack_header(fields: dict[str, int], *, signed_integers: bool) -> bytes:
 
 
 def seal_stream(message: bytes, layers: PacketLayers, *, is_dialler: bool) -> bytes:
-    """Puts the layers around a message for a stream; only the side that dialled writes a label header."""
+    """Compresses and encrypts a stream message as configured. Only the connecting side writes a label header."""
     if layers.compression:
         message = wrap_compressed(message)
     if layers.keyring is not None and layers.verify_outgoing:
@@ -91,7 +91,7 @@ def seal_stream(message: bytes, layers: PacketLayers, *, is_dialler: bool) -> by
 
 
 def encode_for_stream(message: Message) -> bytes:
-    """Writes any message in the form it has on a stream, without layers."""
+    """Encodes a message for a stream, without compression, encryption or label."""
     if isinstance(message, PushPull):
         return encode_push_pull(message)
     if isinstance(message, User):
@@ -104,9 +104,10 @@ class StreamReader:
 
     Args:
         layers: label and keys of this node.
-        is_inbound: whether the peer dialled: then it writes a label header first.
-        size_bytes_max: the most that may be kept, before and after decompression.
-        known: entries that need no decoding; called once for each table. In a cluster at rest they are all of it.
+        is_inbound: whether the peer opened the connection, in which case it sends a label header first.
+        size_bytes_max: maximum message size, both before and after decompression.
+        known: returns our own entries, so that identical entries need no decoding. It is called once per table. In a
+            stable cluster, all entries match.
     """
 
     def __init__(
@@ -120,7 +121,7 @@ class StreamReader:
         self._plain: _PlainReader | None = None
 
     def feed(self, data: bytes) -> Message | None:
-        """Takes the next chunk; the message once it is complete.
+        """Processes the next chunk. Returns the message once it is complete, and None until then.
 
         Raises:
             DecodeError: the stream can't be used; close it.
@@ -141,7 +142,7 @@ class StreamReader:
         return self._plain.feed(bytes(self._buffer))
 
     def _take_label(self) -> bool:
-        """Removes the label header if all of it is here."""
+        """Consumes and checks the label header. Returns False if it is still incomplete."""
         label = b""
         if self._buffer[0] == MessageType.LABEL:
             if len(self._buffer) < _LABEL_BODY:
@@ -176,7 +177,7 @@ class StreamReader:
 
 
 class _PlainReader:
-    """Reads a message that is not encrypted, or no longer."""
+    """Reads an unencrypted or already decrypted message."""
 
     def __init__(self, size_bytes_max: int, *, known: KnownStates, may_be_compressed: bool = True) -> None:
         self._size_max = size_bytes_max
@@ -215,7 +216,7 @@ class _PlainReader:
             raise DecodeError(RejectReason.MALFORMED, f"no msgpack map: {error!r:.64}") from None
 
     def _advance(self, data: bytes) -> Message | None:
-        """Reads on from where the last chunk ended; `OutOfData` passes through."""
+        """Continues parsing where the last chunk ended. Raises msgpack's `OutOfData` if more input is needed."""
         if self._header is None:
             self._header = check_map(self._unpacker.unpack())
             if self._kind == MessageType.PUSH_PULL:
@@ -241,7 +242,7 @@ class _PlainReader:
         return message
 
     def _begin_table(self, header: Body, data: bytes) -> "_TableReader":
-        """The reader of the entries; those in the last chunk, `data`, begin after the header."""
+        """Creates the reader for the entries, and passes it the part of the last chunk that follows the header."""
         count = read_uint(header, b"Nodes", STATES_MAX)
         at = self._unpacker.tell()
         return _TableReader(self._unpacker, self._known(), count=count, at=at, data=data[len(data) - self._fed + at :])
@@ -255,7 +256,7 @@ class _PlainReader:
         return PushPull(read_bool(header, b"Join"), tuple(table.states), user_state)
 
     def _read_raw(self, size: int) -> bytes | None:
-        """Exactly `size` bytes after the maps, or nothing while they have not all come."""
+        """Returns the `size` raw bytes that follow the maps, or None until all have arrived."""
         chunk = self._unpacker.read_bytes(size - self._raw_size)
         self._raw.append(chunk)
         self._raw_size += len(chunk)
@@ -263,14 +264,14 @@ class _PlainReader:
 
 
 class _TableReader:
-    """Reads the entries of a push/pull one by one, from a stream that an unpacker reads along.
+    """Reads the entries of a push/pull one by one, keeping their raw bytes to recognise known entries.
 
     Args:
-        unpacker: positioned at the first entry; it finds where each one ends.
-        known: entries that need no decoding.
-        count: how many there are.
-        at: the offset in the stream where they begin.
-        data: the bytes from there on.
+        unpacker: reads the same stream, and is positioned at the first entry. It finds the end of each entry.
+        known: entries that need no decoding, by their bytes.
+        count: the number of entries.
+        at: the stream offset of the first entry.
+        data: the bytes received so far from that offset.
     """
 
     def __init__(self, unpacker: Any, known: Mapping[bytes, NodeState], *, count: int, at: int, data: bytes) -> None:
@@ -282,12 +283,12 @@ class _TableReader:
         self.states: list[NodeState] = []
 
     def feed(self, data: bytes) -> None:
-        """Takes the next chunk, which the unpacker got too."""
+        """Buffers the next chunk. The caller must also feed it to the unpacker."""
         if len(self.states) < self._count:
             self._window += data
 
     def read(self) -> None:
-        """Reads on until all entries are there; `OutOfData` passes through."""
+        """Reads the remaining entries. Raises msgpack's `OutOfData` if more input is needed."""
         window_at = self._at
         try:
             while len(self.states) < self._count:

@@ -16,7 +16,7 @@ _MILLISECOND_NS = 1_000_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SuspicionBounds:
-    """Shortest and longest time in nanoseconds, and how many confirmations lead from one to the other."""
+    """The bounds of a suspicion timeout, and the number of confirmations that reduce it from maximum to minimum."""
 
     min_ns: int
     max_ns: int
@@ -28,7 +28,7 @@ class SuspicionBounds:
         Shrinks from `max_ns` to `min_ns` with the logarithm of independent confirmations.
 
         Args:
-            confirmations: distinct members that suspect it, the first not counted; 0 or more.
+            confirmations: number of distinct accusers, excluding the first.
 
         Returns:
             Nanoseconds from the start of the suspicion; never below `min_ns`.
@@ -50,9 +50,9 @@ def suspicion_bounds(
     Args:
         members: entries of the table, this node and the dead included.
         probe_interval_ns: one probe period.
-        multiplier: periods for the shortest time in a cluster of up to ten.
-        max_multiplier: how many times longer the longest time is.
-        is_dynamic: false for plain SWIM: always the shortest time.
+        multiplier: the minimum timeout in probe periods, for a cluster of up to ten members.
+        max_multiplier: the ratio of the maximum timeout to the minimum.
+        is_dynamic: False for plain SWIM, which always uses the minimum.
     """
     # The factor is cut to thousandths, as the other implementations do, so that all nodes wait equally long.
     scale = int(max(1.0, math.log10(max(1, members))) * 1_000)
@@ -73,7 +73,7 @@ class Suspicion:
     confirmers: set[NodeName] = field(default_factory=set)
 
     def confirm(self, accuser: NodeName) -> bool:
-        """Counts an accuser; false if it is known already or enough have confirmed."""
+        """Counts a confirmation. Returns False if the accuser was already counted or no more are needed."""
         if accuser == self.accuser or accuser in self.confirmers:
             return False
         if len(self.confirmers) >= self.bounds.confirmations_wanted:

@@ -74,10 +74,10 @@ class Swim:
         config: the options.
         name: this node's name, unique in the cluster.
         endpoint: the IP address and port that others are to use.
-        rng: every random choice comes from it; equal inputs and an equal seed give equal outputs.
+        rng: the source of all random choices. Equal inputs and an equal seed give equal outputs.
         now_ns: the time at start.
         meta: this node's metadata, up to 512 bytes.
-        entropy: `entropy(n)` gives n bytes for nonces; wanted if there is a keyring.
+        entropy: `entropy(n)` gives n bytes for nonces; required if there is a keyring.
 
     Raises:
         ConfigError: a name, address or metadata that can't be announced, or a keyring without entropy.
@@ -127,7 +127,7 @@ class Swim:
         )
         self._refuter.announce()
 
-    # --- what is known
+    # --- membership queries
 
     @property
     def local(self) -> Member:
@@ -136,11 +136,11 @@ class Swim:
 
     @property
     def local_health(self) -> int:
-        """0 is healthy; each step makes this node wait one probe interval longer before it doubts others."""
+        """Lifeguard's local health score. 0 is healthy, and each point extends a probe round by one interval."""
         return self._kernel.awareness.score
 
     def members(self) -> list[Member]:
-        """All entries: this node, the present, and the gone that are not forgotten yet."""
+        """Returns all entries, including this node and members that recently died or left."""
         return list(self._members)
 
     def member(self, name: str) -> Member | None:
@@ -148,7 +148,7 @@ class Swim:
         return self._members.get(NodeName(name))
 
     def member_at(self, endpoint: Endpoint) -> Member | None:
-        """The entry that announced that endpoint last."""
+        """Returns the member that most recently announced this endpoint, or None."""
         return self._members.at(endpoint)
 
     def sample(self, count: int, wanted: Callable[[Member], bool]) -> list[Member]:
@@ -156,13 +156,13 @@ class Swim:
         return self._members.sample(count, wanted)
 
     def is_queued(self, ticket: Ticket) -> bool:
-        """Whether the broadcast of that ticket is still to be sent again."""
+        """Returns whether the broadcast with this ticket is still queued."""
         return ticket in self._kernel.user_messages
 
-    # --- the five verbs
+    # --- inputs, timers and outputs
 
     def receive(self, datagram: bytes, source: Endpoint, *, now_ns: int) -> None:
-        """Takes one datagram. Parts that can't be used become events; nothing raises."""
+        """Processes one received datagram. Invalid parts are reported as events and never raise."""
         self._kernel.now_ns = now_ns
         try:
             opened = self._kernel.layers.open(datagram)
@@ -175,17 +175,17 @@ class Swim:
             self._on_message[type(message)](message, source)
 
     def accept_stream(self, source: Endpoint, *, now_ns: int) -> StreamId | None:
-        """Numbers a connection that a peer opened; None means too many: close it at once."""
+        """Returns a stream id for an inbound connection, or None if there are too many and it must be closed."""
         self._kernel.now_ns = now_ns
         return self._exchanges.accept(source)
 
     def receive_stream(self, stream: StreamId, data: bytes, *, now_ns: int) -> None:
-        """Takes a chunk of a stream, inbound or outbound."""
+        """Processes a chunk received on an inbound or outbound stream."""
         self._kernel.now_ns = now_ns
         self._exchanges.receive(stream, data)
 
     def close_stream(self, stream: StreamId, *, error: str | None = None, now_ns: int) -> None:
-        """The peer closed the stream, or it could not be opened: `error` says why."""
+        """Reports that the peer closed a stream, or that it failed or could not be opened because of `error`."""
         self._kernel.now_ns = now_ns
         self._exchanges.closed(stream, error)
 
@@ -197,7 +197,7 @@ class Swim:
             self._on_timer[kind](token, due_ns)
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted again; it may move after any other call."""
+        """Returns the time at which `tick` must be called next. Any other call may change it."""
         return self._timers.next_due_ns()
 
     def take_outgoing(self) -> list[Outgoing]:
@@ -213,7 +213,7 @@ class Swim:
     # --- commands
 
     def join(self, endpoints: Sequence[Endpoint], *, now_ns: int) -> None:
-        """Contacts nodes of the cluster; each gives a `JoinFinished`. Hosts must be IP addresses."""
+        """Contacts nodes of the cluster, and emits a `JoinFinished` for each. Hosts must be IP addresses."""
         self._kernel.now_ns = now_ns
         for endpoint in endpoints:
             self._exchanges.push_pull(endpoint, purpose=Purpose.JOIN)
@@ -250,15 +250,16 @@ class Swim:
         self._kernel.emit(MemberEvent(MemberChange.UPDATED, new, old))
 
     def announce_anew(self, *, now_ns: int) -> None:
-        """A peer takes this node for an earlier run of it, at the same incarnation: announces it with a higher one.
+        """Announces this node with a higher incarnation.
 
-        A table exchange with that member would show it too, but may be minutes away.
+        Use it if a peer still has the entry of an earlier run with the same incarnation. A push/pull with that peer
+        would correct the entry too, but may be minutes away.
         """
         self._kernel.now_ns = now_ns
         self._refuter.refute(self._kernel.local.incarnation)
 
     def move(self, endpoint: Endpoint, *, now_ns: int) -> None:
-        """Gives this node another address; to the others it is a node that was restarted there."""
+        """Changes this node's address. Other members treat this like a restart at the new address."""
         self._kernel.now_ns = now_ns
         old, endpoint = self._kernel.local, as_told(endpoint)
         if endpoint == old.endpoint or self._refuter.is_leaving:
@@ -269,15 +270,15 @@ class Swim:
         self._refuter.begin_again()
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Sets the state that goes along with this node's table in each exchange; peers get it as a `UserState`."""
+        """Sets the application state that is sent with each push/pull. Peers receive it as a `UserState`."""
         self._kernel.user_state = state
 
     def set_ack_payload(self, payload: Callable[[], bytes]) -> None:
-        """Sets the payload that goes along with each answer to a ping; the pinging node gets it in `ProbeFinished`."""
+        """Sets the payload that is sent with each ack. The pinging node receives it in `ProbeFinished`."""
         self._kernel.ack_payload = payload
 
     def give_up(self, name: str) -> None:
-        """Stops trying to reach a member that failed: an operator said that it left."""
+        """Stops the reconnect attempts to a failed member, for example because an operator declared it left."""
         self._synchronizer.forget(NodeName(name))
 
     def send_user_message(self, destination: Endpoint, payload: bytes, *, now_ns: int) -> None:
@@ -290,12 +291,12 @@ class Swim:
         self._kernel.send(destination, [self._user_message(payload)])
 
     def broadcast(self, payload: bytes, *, key: str | None = None, now_ns: int) -> Ticket:
-        """Spreads a message of the application, best effort; a later one with the same key replaces it in the queue.
+        """Broadcasts an application message, best effort. It replaces a queued message with the same key.
 
-        Receivers do not pass it on by themselves.
+        Receivers do not forward it automatically.
 
         Returns:
-            The ticket to ask `is_queued` with.
+            A ticket for `is_queued`.
 
         Raises:
             BroadcastTooLarge: it can never fit a packet; nothing was queued.
@@ -355,7 +356,7 @@ class Swim:
         }
 
     def _on_updates_sent(self, finished: list[Ticket]) -> None:
-        # A node that is left alone while it leaves, because the others leave too, has no node to tell.
+        # The leave is also complete if all other members have left in the meantime.
         if self._leave_ticket is not None and (self._leave_ticket in finished or not self._has_company()):
             self._end_leave(is_complete=True)
 

@@ -15,7 +15,7 @@ _STALE_MIN = 64
 
 
 class Timers(Generic[K]):
-    """Due times by key; equal due times come up in the order of arming.
+    """A set of timers by key. Timers with equal due times fire in the order in which they were armed.
 
     Attributes:
         due_ns: no timer is due before this time; NEVER_NS while none is armed. An idle loop iteration only has to read
@@ -47,16 +47,16 @@ class Timers(Generic[K]):
             heapq.heapify(self._heap)
 
     def arm_by(self, key: K, due_ns: int) -> None:
-        """Has `key` come up at `due_ns` at the latest: an earlier due time stays.
+        """Arms `key` for `due_ns`, unless it is already armed for the same or an earlier time.
 
-        Complexity: O(1) when it does, else as `arm`.
+        Complexity: O(1) if the timer is unchanged, otherwise as `arm`.
         """
         armed = self._armed.get(key)
         if armed is None or armed[0] > due_ns:
             self.arm(key, due_ns)
 
     def cancel(self, key: K) -> None:
-        """Forgets a key; one that is not armed is no error."""
+        """Cancels a timer. Has no effect if the key is not armed."""
         armed = self._armed.pop(key, None)
         if armed is not None and armed[0] == self.due_ns:
             self._skip_stale()

@@ -16,12 +16,12 @@ PROTOCOL_CRC = 5
 
 
 def protocol_max(versions: bytes) -> int:
-    """The highest protocol a member speaks: messages to it depend on this, not on the one that it speaks now."""
+    """Returns the highest protocol version that a member supports, which decides the features used with it."""
     return versions[1] if len(versions) == VERSIONS_SIZE else 1
 
 
 def are_sane(versions: bytes) -> bool:
-    """Whether an announced vector makes sense; one too short to tell passes.
+    """Whether an announced version vector has a valid protocol range. A vector that is too short passes.
 
     Source: memberlist's alive rule.
     """
@@ -32,9 +32,11 @@ def are_sane(versions: bytes) -> bool:
 
 
 def completed(ours: bytes, theirs: bytes) -> bytes:
-    """An announced vector, completed: our versions in place of missing ones, and no feature of a protocol above them.
+    """Fills in the missing bytes of a version vector from our own versions.
 
-    Example: `01 05` becomes `01 05 02 02 05 04` where we announce that, and nothing becomes `01 02 02 02 05 04`.
+    A missing maximum protocol becomes our current protocol, so that no optional feature is assumed. For example, if we
+    announce `01 05 02 02 05 04`, then `01 05` becomes that same vector, and an empty vector becomes `01 02 02 02 05
+    04`.
     """
     low, _, current, *application = ours
     return theirs + bytes((low, current, current, *application))[len(theirs) :]
@@ -43,7 +45,7 @@ def completed(ours: bytes, theirs: bytes) -> bytes:
 def are_compatible(ours: bytes, theirs: bytes) -> bool:
     """Whether both sides accept the other's current protocol and application version.
 
-    A vector that is too short to compare passes: the other implementations skip such members, too.
+    A vector that is too short to compare passes, because other implementations also skip such members.
     """
     if len(theirs) < VERSIONS_SIZE:
         return True

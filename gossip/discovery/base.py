@@ -18,7 +18,7 @@ OnCandidate = Callable[[Endpoint], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Announcement:
-    """The facts that others may know of this node before they contact it. Nodes of other clusters are ignored."""
+    """The information that discovery publishes about this node. Nodes with another `cluster` are ignored."""
 
     cluster: str
     node: str
@@ -32,22 +32,22 @@ class Discovery(Protocol):
         """Starts searching, and announces this node if the method supports it. Waits for neither."""
 
     async def close(self) -> None:
-        """Stops and withdraws the announcement; repeating is harmless."""
+        """Stops searching and withdraws the announcement. Idempotent."""
 
 
 class Rounds(abc.ABC):
-    """A `Discovery` that offers candidates again and again, and announces nothing."""
+    """Base class for a `Discovery` that polls for candidates periodically and does not announce this node."""
 
     def __init__(self, interval_s: float) -> None:
         self._interval_s = interval_s
         self._task: asyncio.Task[None] | None = None
 
     async def start(self, announcement: Announcement, on_candidate: OnCandidate) -> None:
-        """Begins the rounds; `announcement` is not used."""
+        """Starts polling. `announcement` is not used."""
         self._task = asyncio.get_running_loop().create_task(self._run(on_candidate))
 
     async def close(self) -> None:
-        """Stops."""
+        """Stops polling."""
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -61,4 +61,4 @@ class Rounds(abc.ABC):
 
     @abc.abstractmethod
     async def _offer(self, on_candidate: OnCandidate) -> None:
-        """One round."""
+        """Looks up the candidates once and passes each to `on_candidate`."""

@@ -9,11 +9,10 @@ from dataclasses import dataclass
 from gossip.identity import Endpoint
 
 CANDIDATES_MAX = 256
-"""Kept at once. A network that can be discovered by broadcast rarely has more nodes, and one contact is enough to
-join."""
+"""Maximum number of candidates. A multicast network rarely has more nodes, and one contact is enough to join."""
 
 CONTACTS_PER_CALL_MAX = 8
-"""Contacts that one call to `take_due` may ask for; with one call a second, forged candidates cost 8 dials a second."""
+"""Maximum number of endpoints that `take_due` returns. This limits forged candidates to about 8 dials a second."""
 
 BACKOFF_FIRST_NS = 1_000_000_000
 BACKOFF_MAX_NS = 60_000_000_000
@@ -42,7 +41,7 @@ class Candidates:
         return len(self._candidates)
 
     def offer(self, endpoint: Endpoint, *, now_ns: int) -> bool:
-        """Adds a candidate; false if it is known or there is no room."""
+        """Adds a candidate. Returns False if it is already known or the table is full."""
         if endpoint in self._candidates:
             return False
         if len(self._candidates) >= CANDIDATES_MAX:
@@ -54,7 +53,7 @@ class Candidates:
         return True
 
     def take_due(self, *, now_ns: int, is_member: Callable[[Endpoint], bool]) -> list[Endpoint]:
-        """Candidates to contact now, each counted as one attempt. Those that are members start afresh.
+        """Returns the candidates to contact now, and counts an attempt for each. Resets the back-off of members.
 
         Complexity: O(candidates).
         """

@@ -24,13 +24,13 @@ from gossip.identity import Endpoint
 _LOG = logging.getLogger("gossip.discovery")
 
 ADDRESSES_MAX = 256
-"""Candidates of one round; as many as the agent remembers. Of more, a random choice is offered."""
+"""Maximum number of candidates per round, equal to the agent's limit. If there are more, a random sample is used."""
 
 NAMES_MAX = 32
 """Maximum number of names for one agent; each costs a lookup per round."""
 
 INTERVAL_MIN_S = 0.1
-"""Rounds that follow each other faster would only load the name server."""
+"""Minimum interval between rounds. A shorter interval would only load the name server."""
 
 
 class DnsDiscovery(Rounds):
@@ -56,7 +56,7 @@ class DnsDiscovery(Rounds):
         super().__init__(interval_s)
         self._names = tuple(names)
         self._server = server
-        self._rng = random.Random(secrets.randbits(64))  # noqa: S311 - picks candidates, no secrets
+        self._rng = random.Random(secrets.randbits(64))  # noqa: S311 - only samples candidates
 
     async def _offer(self, on_candidate: OnCandidate) -> None:
         answers = await asyncio.gather(*(self._look_up(name) for name in self._names))
@@ -79,7 +79,7 @@ class DnsDiscovery(Rounds):
 
 
 async def _resolve_target(target: Endpoint) -> list[Endpoint]:
-    """The addresses of a machine that a service names.
+    """Resolves the target of an SRV record to its addresses.
 
     The name is fully qualified, so it is first resolved with a trailing dot. Otherwise `mesh.example` would be tried as
     `mesh.example.DOMAIN` for each domain of the search list, where a wildcard record could return an unrelated address.

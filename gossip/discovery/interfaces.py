@@ -15,19 +15,19 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 @dataclass(frozen=True, slots=True)
 class Interfaces:
-    """The interfaces in use at one moment.
+    """A snapshot of the network interfaces in use.
 
     Attributes:
-        senders: addresses from which multicast leaves, each with the index of its interface. An adapter that was
-            plugged in again has the same address and another index.
-        networks: of these interfaces, in both families; candidates may come from there.
+        senders: maps each source address for multicast to the index of its interface. An adapter that was reconnected
+            has the same address but a new index.
+        networks: the IPv4 and IPv6 networks of these interfaces. Only candidates within them are accepted.
     """
 
     senders: dict[str, int]
     networks: tuple[Network, ...]
 
     def kept_from(self, earlier: "Interfaces") -> list[str]:
-        """The senders of both moments whose interface is still the same one."""
+        """Returns the sender addresses that are still on the same interface as in an earlier snapshot."""
         return [address for address, index in self.senders.items() if earlier.senders.get(address) == index]
 
 
@@ -35,8 +35,8 @@ def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = No
     """Returns the interfaces of this machine.
 
     Args:
-        chosen: addresses whose interfaces are used, with these senders; empty: all interfaces.
-        adapters: in place of those of this machine.
+        chosen: the sender addresses to use, which select their interfaces. If empty, all interfaces are used.
+        adapters: replaces this machine's adapters, for tests.
 
     Raises:
         OSError: the interfaces cannot be listed.
@@ -53,20 +53,20 @@ def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = No
 
 
 def _speakers(own: Sequence[ipaddress.IPv4Interface | ipaddress.IPv6Interface]) -> list[str]:
-    """The first address of each family; multicast on loopback is a matter of IPv4."""
+    """Returns an interface's first usable address of each family. On loopback, only IPv4 supports multicast."""
     usable = [each for each in own if each.version == 4 or not (_is_scoped(each) or each.is_loopback)]
     first = {each.version: str(each.ip) for each in reversed(usable)}
     return [first[version] for version in sorted(first)]
 
 
 def _is_on(address: str, own: Sequence[ipaddress.IPv4Interface | ipaddress.IPv6Interface]) -> bool:
-    """Whether an interface has an address; that of IPv4's loopback has all of its network."""
+    """Whether an interface has this address. The IPv4 loopback interface has every address of its network."""
     wanted = ipaddress.ip_address(address)
     return any(wanted == each.ip or (wanted.is_loopback and wanted in each.network) for each in own)
 
 
 def _is_scoped(address: ipaddress.IPv4Interface | ipaddress.IPv6Interface) -> bool:
-    """Whether an address means something only together with an interface."""
+    """Whether an address is IPv6 link-local, and so is meaningful only together with an interface."""
     return address.version == 6 and address.is_link_local
 
 

@@ -33,11 +33,10 @@ _LOG = logging.getLogger("gossip.discovery")
 SERVICE_TYPE = "_crdtmesh._tcp.local."
 
 RESOLVING_MAX = 32
-"""Names looked up at the same time. A lookup takes up to three seconds if nobody answers, so forged names cost ten a
-second."""
+"""Maximum number of concurrent lookups. Each times out after 3 s, so forged names cause about ten a second."""
 
 NAMES_WAITING_MAX = 256
-"""Names that wait for their lookup; as many as there may be candidates."""
+"""Maximum number of names that wait for a lookup, equal to the limit on candidates."""
 
 RESOLVE_TIMEOUT_MS = 3_000
 
@@ -56,7 +55,7 @@ class MdnsDiscovery:
         service_type: the DNS-SD type.
 
     Raises:
-        ConfigError: an interface that is no IP address.
+        ConfigError: an interface is not an IP address, or the service type is malformed.
     """
 
     def __init__(self, interfaces: Sequence[str] = (), *, service_type: str = SERVICE_TYPE) -> None:
@@ -78,7 +77,7 @@ class MdnsDiscovery:
         self._on_candidate: OnCandidate = lambda endpoint: None
         self._has_told_of_versions = False
         self.trouble: str | None = None
-        """Why nodes on other machines are not found, while that lasts."""
+        """The reason why nodes on other machines currently cannot be discovered, or None."""
 
     async def start(self, announcement: Announcement, on_candidate: OnCandidate) -> None:
         """Begins to browse, and registers in the background.
@@ -93,7 +92,7 @@ class MdnsDiscovery:
         try:
             self._used = in_use(self._interfaces)
             self._zeroconf = AsyncZeroconf(interfaces=list(self._used.senders))
-        except (OSError, RuntimeError) as error:  # the latter when an interface has just gone
+        except (OSError, RuntimeError) as error:  # RuntimeError means that an interface just disappeared
             raise GossipError(
                 f"multicast DNS can't be used on {self._interfaces or 'any interface'}: {error}; "
                 "name an interface address, or use static discovery"
@@ -103,7 +102,7 @@ class MdnsDiscovery:
         self._follower = self._loop.create_task(self._follow(self._zeroconf))
 
     async def close(self) -> None:
-        """Withdraws the registration and stops; repeating is harmless."""
+        """Withdraws the registration and stops browsing. Idempotent."""
         tasks = [*self._lookups, *(task for task in (self._registration, self._follower) if task)]
         self._lookups, self._registration, self._follower = set(), None, None
         self._waiting.clear()
@@ -120,7 +119,7 @@ class MdnsDiscovery:
             await zeroconf.async_close()
 
     async def _follow(self, zeroconf: "AsyncZeroconf") -> None:
-        """Keeps the sockets in step with the interfaces."""
+        """Periodically updates the multicast sockets to match the current interfaces."""
         from zeroconf import Error
 
         while True:
@@ -128,12 +127,13 @@ class MdnsDiscovery:
                 used = in_use(self._interfaces)
                 kept = used.kept_from(self._used)
                 if len(kept) < len(self._used.senders):
-                    # The kernel forgot the groups of an interface that went, also if it is back under its old address.
+                    # The kernel drops the multicast groups of a removed interface, even if it returns with the same
+                    # address. Close its sockets first, so that they are recreated.
                     await zeroconf.async_update_interfaces(kept)
                 self._used = used
                 await zeroconf.async_update_interfaces(list(used.senders))
                 self._note_trouble({str(sender.sock_name[0]) for sender in zeroconf.zeroconf.engine.senders})
-            except (Error, OSError, RuntimeError) as error:  # an interface went between two calls, or files ran out
+            except (Error, OSError, RuntimeError) as error:  # an interface disappeared, or no file descriptor is free
                 _LOG.debug("discovery.interfaces error=%r", error)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
 
@@ -200,7 +200,7 @@ class MdnsDiscovery:
             _LOG.debug("discovery.unresolved name=%.64r error=%r", name, error)
 
     def _candidates_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
-        """The endpoints of a record that is of our cluster, is not ours, and points into our networks."""
+        """Returns a record's endpoints that are on our networks. Ignores other clusters and this node itself."""
         own = self._announcement
         if own is None or not info.port:
             return []
@@ -224,7 +224,7 @@ class MdnsDiscovery:
 
 
 def is_beyond(host: str) -> bool:
-    """Whether an address leads beyond this machine."""
+    """Whether an address is not a loopback address."""
     return not ipaddress.ip_address(host.partition("%")[0]).is_loopback
 
 

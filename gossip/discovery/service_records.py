@@ -40,7 +40,7 @@ async def look_up_service(
     """Returns the SRV records of a service; the list is empty if the name exists and has no such records.
 
     Args:
-        name: of the service.
+        name: the service's DNS name.
         server: the name server to ask; None uses the system's servers and search list.
         timeout_s: for the whole lookup.
 

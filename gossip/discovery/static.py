@@ -1,4 +1,4 @@
-"""Discovery from a list: addresses and names that the operator wrote down."""
+"""Discovery from a static list of addresses and DNS names."""
 
 import asyncio
 import logging
@@ -38,7 +38,7 @@ class Seeds:
         self._logged: set[Endpoint] = set()
 
     async def addresses(self) -> list[Endpoint]:
-        """The IP addresses of all."""
+        """Resolves all endpoints and returns their IP addresses."""
         found: list[Endpoint] = []
         for endpoint in self._endpoints:
             try:
@@ -63,7 +63,7 @@ async def addresses_of(endpoint: Endpoint) -> list[Endpoint]:
 
 
 class StaticDiscovery(Rounds):
-    """Offers the listed endpoints again and again; it announces nothing.
+    """Periodically offers the listed endpoints as candidates. It does not announce this node.
 
     Args:
         endpoints: where other nodes may listen; hosts may be DNS names.

@@ -13,19 +13,21 @@ from dataclasses import dataclass
 from gossip.errors import DecodeError, RejectReason
 
 STATES_MAX = 4_000
-"""Four repetitions of the greatest count."""
+"""Maximum number of states: enough for four repetitions with the maximum count of 1,000."""
 
 STEPS_MAX = 30_000
-"""For one search: some 50 ms on a slow machine. An everyday expression has 50 states and a tag 50 characters, which
-makes 2,500 at most."""
+"""Maximum number of steps in one search, about 50 ms on a slow machine.
+
+A typical search, with 50 states and a tag of 50 characters, takes at most 2,500.
+"""
 
 _DOTLESS_I = "\u0131"
 _FURTHER_FORMS = {"k": "\u212a", "s": "\u017f", "\u00e5": "\u212b"}
-"""Kelvin, the long s and Angstrom are further forms of letters that have two already."""
+"""Letters with a third case variant: the Kelvin sign, the long s and the Angstrom sign."""
 
 
 class Condition(enum.Enum):
-    """A condition that a place in a text must meet."""
+    """A zero-width assertion about a position in a text."""
 
     TEXT_START = enum.auto()
     TEXT_END = enum.auto()
@@ -35,7 +37,7 @@ class Condition(enum.Enum):
     NO_WORD_EDGE = enum.auto()
 
     def holds(self, before: str, after: str) -> bool:
-        """Whether the place between two characters is one; at the ends of a text one of them is empty."""
+        """Whether the assertion holds between two characters. An empty string means the start or end of the text."""
         match self:
             case Condition.TEXT_START:
                 return not before
@@ -50,14 +52,14 @@ class Condition(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Ranges of characters, or those of a Unicode category; or all others."""
+    """One part of a character set: code point ranges or a Unicode category, optionally negated."""
 
     ranges: tuple[tuple[int, int], ...] = ()
     category: str = ""
     is_negated: bool = False
 
     def names(self, character: str) -> bool:
-        """Whether it is in a range, or of the category."""
+        """Whether a character is in the ranges or the category. Negation is not applied."""
         if self.category:
             found = unicodedata.category(character)
             return found.startswith(self.category) and found != "Cn"
@@ -67,7 +69,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Characters:
-    """A set of characters: the union of its parts, or all others; in upper and lower case if it is folded."""
+    """A character set: the union of its parts, optionally negated. `is_folded` makes it case-insensitive."""
 
     parts: tuple[Part, ...]
     is_negated: bool = False
@@ -90,7 +92,7 @@ class _State:
 
 
 class Automaton:
-    """States, made from the end to the beginning; `start` is set when all are there."""
+    """An NFA that is built backwards from its accepting state, `FOUND`. The builder sets `start` last."""
 
     FOUND = 0
 
@@ -99,15 +101,15 @@ class Automaton:
         self.start = self.FOUND
 
     def add(self, *following: int, characters: Characters | None = None, condition: Condition | None = None) -> int:
-        """Adds a state.
+        """Adds a state and returns its number.
 
         Args:
-            following: states that come next.
-            characters: go on after one of these only.
-            condition: go on only at such a place.
+            following: the successor states.
+            characters: if given, the state consumes one character from this set.
+            condition: if given, the state can be passed only where this assertion holds.
 
         Raises:
-            DecodeError: there are too many.
+            DecodeError: the automaton would exceed `STATES_MAX`.
         """
         if len(self._states) >= STATES_MAX:
             raise DecodeError(RejectReason.NOT_SUPPORTED, f"an expression with more than {STATES_MAX} states")
@@ -115,14 +117,14 @@ class Automaton:
         return len(self._states) - 1
 
     def lead(self, state: int, *following: int) -> None:
-        """Sets the following states, for a state that is part of a circle."""
+        """Sets the successors of an existing state, in order to close a loop."""
         self._states[state].following = following
 
     def finds(self, text: str) -> bool:
-        """Whether some part of a text fits.
+        """Returns whether the expression matches anywhere in a text.
 
         Raises:
-            DecodeError: it takes too many steps.
+            DecodeError: the search exceeds `STEPS_MAX`.
 
         Complexity: O(states x length), and O(length) where the text repeats itself.
         """
@@ -147,7 +149,7 @@ class Automaton:
         waiting = [*reached, self.start]
         seen: set[int] = set()
         following: set[int] = set()
-        fits: dict[int, bool] = {}  # copies of one part share their characters
+        fits: dict[int, bool] = {}  # cached, because the copies of a repeated piece share one character set
         while waiting:
             number = waiting.pop()
             if number == self.FOUND:
@@ -173,7 +175,7 @@ def _is_word(character: str) -> bool:
 
 
 def _forms(character: str) -> set[str]:
-    """A character in upper and lower case, as far as those are one character each."""
+    """Returns a character's single-character case variants, including itself."""
     if character == _DOTLESS_I:
         return {character}
     lower = character.upper().lower() if len(character.upper()) == 1 else character.lower()

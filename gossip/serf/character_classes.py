@@ -24,7 +24,7 @@ _NAMED = {
     "word": "09AZaz__",
     "xdigit": "09AFaf",
 }
-"""First and last character of each range, one after the other."""
+"""The POSIX classes. Each value concatenates the first and last character of each range."""
 
 _SHORT = {"d": "09", "s": "\t\n\f\r  ", "w": "09AZaz__"}
 
@@ -32,7 +32,7 @@ _CATEGORIES = {unicodedata.category(chr(code)) for code in range(0x3000)} | {"Co
 
 
 def short(letter: str) -> Part | None:
-    r"""The characters that `\d`, `\s`, `\w` stand for, and the others in upper case; None for another letter."""
+    r"""Returns the class `\d`, `\s` or `\w`, negated for an upper-case letter. Returns None for other letters."""
     ranges = _SHORT.get(letter.lower())
     return None if ranges is None else Part(_ranges(ranges), is_negated=letter.isupper())
 
@@ -50,10 +50,10 @@ def posix(name: str) -> Part:
 
 
 def category(name: str, *, is_negated: bool) -> Part:
-    r"""The characters that `\p` and a name stand for: a general category of Unicode, such as `L` or `Nd`.
+    r"""Returns the class `\p{name}` for a Unicode general category, such as `L` or `Nd`.
 
     Raises:
-        DecodeError: there is no such category; those of scripts, such as `Greek`, are not known here.
+        DecodeError: there is no such category. Script names, such as `Greek`, are not supported.
     """
     is_negated = is_negated != name.startswith("^")
     name = name.removeprefix("^")

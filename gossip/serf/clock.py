@@ -1,7 +1,7 @@
 """The Lamport clock that orders the messages of a Serf cluster."""
 
 TIME_MAX = 2**63
-"""Times are u64 on the wire. Those in the upper half are refused, so a forged one can't make anyone's clock wrap."""
+"""Times are u64 on the wire. The upper half is rejected, so that a forged time cannot make a clock wrap."""
 
 TIME_CLAIM_MAX = 2**62
 """The highest time accepted from a peer. The range above it is larger than this node can ever use up."""
@@ -21,14 +21,14 @@ class LamportClock:
         self.time = 1
 
     def increment(self) -> int:
-        """The time before, for a message that leaves now; the clock goes on by one."""
+        """Advances the clock, and returns its previous value as the time of an outgoing message."""
         self.time += 1
         return self.time - 1
 
     def allows(self, time: int) -> bool:
-        """Whether a time of somebody else is plausible; others are to be dropped with the message that bears them."""
+        """Whether a received time is plausible. The caller must drop a message with an implausible time."""
         return time <= min(self.time + TIME_JUMP_MAX, TIME_CLAIM_MAX)
 
     def witness(self, time: int) -> None:
-        """Moves past a time that somebody else used."""
+        """Advances the clock past a received time."""
         self.time = max(self.time, time + 1)

@@ -14,19 +14,19 @@ class SerfConfig:
     """
 
     event_size_bytes_max: int = 512
-    """The limit for name and payload of an event together, and for its message."""
+    """Maximum size of an encoded user event, including its name and payload."""
     query_size_bytes_max: int = 1_024
-    """The limit for the message of a query."""
+    """Maximum size of an encoded query."""
     response_size_bytes_max: int = 1_024
-    """The limit for the message of an answer."""
+    """Maximum size of an encoded query response."""
     query_timeout_multiplier: int = 16
-    """Gossip intervals per decimal digit of the number of members for which answers are awaited."""
+    """Default query timeout, in gossip intervals per decimal digit of the number of members."""
     leave_timeout_s: float = 5.0
-    """How long the intent to leave may take to be sent often enough, before the leave itself."""
+    """How long to wait for the leave intent to be gossiped before sending the SWIM leave message."""
 
     def __post_init__(self) -> None:
         for name in ("event_size_bytes_max", "query_size_bytes_max", "response_size_bytes_max"):
-            # The largest message that fits a packet of memberlist's default size, sealed, with the longest label.
+            # 1,090 bytes fit in memberlist's default packet size with encryption and the longest label.
             if not 64 <= getattr(self, name) <= 1_090:
                 raise ConfigError(f"expected {name} between 64 and 1090, got {getattr(self, name)}")
         if self.query_timeout_multiplier < 1 or self.leave_timeout_s <= 0:

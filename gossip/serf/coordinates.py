@@ -20,11 +20,13 @@ from gossip.identity import NodeName
 
 DIMENSIONS: Final = 8
 ERROR_MAX: Final = 1.5
-"""Also the error at the start: more would mean nothing."""
+"""The maximum error estimate, which is also the initial one."""
 HEIGHT_MIN_S: Final = 10e-6
 RTT_MAX_S: Final = 10.0
-"""Longer round trips are ignored, since no probe waits for so long; so no honest place is farther off than that either,
-and a forged one can't throw us farther."""
+"""Longer round trips are ignored, because no probe waits that long.
+
+This also bounds valid coordinates, which limits how far a forged coordinate can move ours.
+"""
 
 _ERROR_WEIGHT: Final = 0.25
 _FORCE_WEIGHT: Final = 0.25
@@ -37,7 +39,7 @@ _FORM: Final = b"\x01"
 
 @dataclass(frozen=True, slots=True)
 class Coordinate:
-    """A place, in seconds. `error` is from 0, sure, to 1.5, unknown."""
+    """A position, measured in seconds. `error` ranges from 0 (certain) to 1.5 (unknown)."""
 
     vector: tuple[float, ...] = (0.0,) * DIMENSIONS
     error: float = ERROR_MAX
@@ -45,24 +47,24 @@ class Coordinate:
     height_s: float = HEIGHT_MIN_S
 
     def distance_s(self, other: "Coordinate") -> float:
-        """The estimated round-trip time between two places."""
+        """Returns the estimated round-trip time between two coordinates."""
         raw = self.raw_distance_s(other)
         adjusted = raw + self.adjustment_s + other.adjustment_s
         return adjusted if adjusted > 0 else raw
 
     def raw_distance_s(self, other: "Coordinate") -> float:
-        """The same without the adjustments."""
+        """Returns the Euclidean distance plus both heights, without the adjustments."""
         return math.dist(self.vector, other.vector) + self.height_s + other.height_s
 
     @property
     def is_valid(self) -> bool:
-        """Whether all its numbers are numbers, and in their ranges."""
+        """Whether all components are finite and within their ranges."""
         extent_s = math.hypot(*self.vector) + abs(self.adjustment_s) + abs(self.height_s)
-        return extent_s <= RTT_MAX_S and 0 <= self.error <= ERROR_MAX  # no comparison holds for a NaN
+        return extent_s <= RTT_MAX_S and 0 <= self.error <= ERROR_MAX  # any comparison with NaN is False
 
 
 def encode(coordinate: Coordinate) -> bytes:
-    """The payload of an ack."""
+    """Encodes a coordinate as the payload of an ack."""
     body = {
         "Adjustment": coordinate.adjustment_s,
         "Error": coordinate.error,
@@ -76,7 +78,7 @@ def decode(payload: bytes) -> Coordinate:
     """Reads the payload of an ack.
 
     Raises:
-        DecodeError: it holds no coordinate of eight dimensions, or numbers that are none.
+        DecodeError: the payload is not a valid coordinate with eight dimensions.
     """
     if payload[:1] != _FORM:
         raise DecodeError(RejectReason.NOT_SUPPORTED, f"expected a coordinate in an ack, got {payload!r:.32}")
@@ -102,7 +104,7 @@ class Vivaldi:
 
     Args:
         rng: chooses a direction when two nodes have the same coordinate.
-        members_max: maximum number of coordinates kept; the least recently updated is evicted.
+        members_max: maximum number of coordinates kept; the member that was added first is evicted.
     """
 
     def __init__(self, rng: Random, *, members_max: int) -> None:
@@ -118,15 +120,15 @@ class Vivaldi:
         return self._others.get(name)
 
     def forget(self, name: NodeName) -> None:
-        """A member is gone."""
+        """Drops the coordinate and samples of a member that died or left."""
         self._others.pop(name, None)
         self._rtts.pop(name, None)
 
     def on_ack(self, name: NodeName, payload: bytes, *, rtt_ns: int) -> None:
-        """A member answered a direct ping.
+        """Updates our coordinate from the ack of a direct ping.
 
         Raises:
-            DecodeError: with something else than a coordinate; nothing was changed.
+            DecodeError: the payload is not a coordinate. Nothing was changed.
         """
         other = decode(payload)
         rtt_s = rtt_ns / 1e9
@@ -160,7 +162,7 @@ class Vivaldi:
         if span_s > _ZERO:
             unit = [(a - b) / span_s for a, b in zip(own.vector, other.vector, strict=True)]
             height_s = max(HEIGHT_MIN_S, (own.height_s + other.height_s) * force_s / span_s + own.height_s)
-        else:  # at one place any direction leads apart
+        else:  # the coordinates coincide, so separate them in a random direction
             draw = [self._rng.gauss(0.0, 1.0) for _ in range(DIMENSIONS)]
             size = math.hypot(*draw)
             unit = [part / size for part in draw]
@@ -173,7 +175,7 @@ class Vivaldi:
         return Coordinate(own.vector, own.error, adjustment_s, own.height_s)
 
     def _gravitate(self, own: Coordinate) -> Coordinate:
-        """A weak pull to the origin, or the whole cluster would drift."""
+        """Pulls a coordinate slightly toward the origin, which keeps the whole cluster from drifting."""
         origin = Coordinate()
         force_s = -((own.distance_s(origin) / _GRAVITY_RHO_S) ** 2)
         vector, height_s = self._pushed(own, force_s, origin)

@@ -4,7 +4,7 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 RING_TIMES = 512
-"""Times remembered; an older message is dropped unseen. The value of the other implementation."""
+"""Number of recent Lamport times that are remembered, as in Serf. Older messages are dropped."""
 
 SAME_TIME_MAX = 64
 """Maximum number of messages with the same Lamport time. Only concurrent messages share a time, so 64 is plenty."""
@@ -13,14 +13,14 @@ T = TypeVar("T", bound=Hashable)
 
 
 class Ring(Generic[T]):
-    """The recent messages by their time."""
+    """A ring buffer of recent messages, indexed by Lamport time."""
 
     def __init__(self) -> None:
         self._slots: dict[int, tuple[int, dict[T, None]]] = {}
         self.minimum = 0
 
     def add(self, time: int, item: T, *, clock: int) -> bool:
-        """True if the item is new; an item older than the ring, or than the minimum, is not.
+        """Adds an item and returns True if it is new. Items older than the ring or than `minimum` return False.
 
         Complexity: O(1).
         """
@@ -37,7 +37,7 @@ class Ring(Generic[T]):
         return True
 
     def items(self) -> list[tuple[int, T]]:
-        """Everything kept, by time."""
+        """Returns all remembered (time, item) pairs in order of time."""
         return [
             (time, item) for time, items in sorted(self._slots.values(), key=lambda slot: slot[0]) for item in items
         ]

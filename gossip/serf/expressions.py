@@ -19,10 +19,10 @@ from gossip.serf import character_classes
 from gossip.serf.automaton import Automaton, Characters, Condition, Part
 
 COUNT_MAX = 1_000
-"""Of a repetition, and of the product of nested ones."""
+"""Maximum count of a repetition, and maximum product of the counts of nested repetitions."""
 
 DEPTH_MAX = 50
-"""Groups inside each other."""
+"""Maximum nesting depth of groups."""
 
 _REPETITION = re.compile(r"([*+?]|\{(0|[1-9]\d*)(,(0|[1-9]\d*)?)?\})(\??)", re.ASCII)
 _GROUP = re.compile(r"\((?:\?(?:P?<\w+>|([imsU]*)(?:-([imsU]+))?([:)])))?", re.ASCII)
@@ -39,19 +39,19 @@ _PLACES = {
 
 @dataclass(frozen=True, slots=True)
 class _Piece:
-    """Part of an expression. `build` adds its states before one that follows, and returns the first of them."""
+    """A parsed subexpression. `build(automaton, next_state)` adds its states and returns its entry state."""
 
     build: Callable[[Automaton, int], int]
     copies: int = 1
-    """How often its smallest part is written out."""
+    """The greatest product of nested repetition counts within this piece."""
 
 
 @lru_cache(maxsize=16)
 def automaton_for(expression: str) -> Automaton:
-    """Reads an expression.
+    """Compiles a regular expression.
 
     Raises:
-        DecodeError: it is none, or too large.
+        DecodeError: the expression is invalid or too large.
     """
     made = Automaton()
     made.start = _Reader(expression).read().build(made, Automaton.FOUND)
@@ -68,14 +68,14 @@ class _Reader:
         self._flags: frozenset[str] = frozenset()
 
     def read(self) -> _Piece:
-        """The whole."""
+        """Parses the whole expression."""
         piece = self._alternatives()
         if self._index < len(self._text):
             raise _malformed("a closing parenthesis without an opening one")
         return piece
 
     def _alternatives(self) -> _Piece:
-        """Up to the end of the group."""
+        """Parses alternatives up to the end of the current group or expression."""
         branches: list[list[_Piece]] = [[]]
         while self._index < len(self._text) and self._text[self._index] != ")":
             if self._take("|"):
@@ -105,7 +105,7 @@ class _Reader:
         before.append(_Piece(partial(_build_repetition, piece, least, most), copies))
 
     def _pieces(self) -> list[_Piece]:
-        """The pieces that begin here and are no repetition: one, those of a quotation, or none for a flag change."""
+        """Parses the next atom. Returns one piece, one per character of a quoted literal, or none for a flag change."""
         character = self._text[self._index]
         if character == "(":
             return self._group()
@@ -131,7 +131,7 @@ class _Reader:
         if found[3] is not None:
             self._flags = (self._flags | set(found[1])) - set(found[2] or "")
             if found[3] == ")":
-                return []  # they hold until the group around ends
+                return []  # the flags apply until the enclosing group ends
         self._depth += 1
         if self._depth > DEPTH_MAX:
             raise DecodeError(RejectReason.NOT_SUPPORTED, f"more than {DEPTH_MAX} groups inside each other")
@@ -155,7 +155,7 @@ class _Reader:
         return [self._characters((part,) if part else _literal(self._escaped_character()).parts)]
 
     def _named_part(self) -> Part | None:
-        r"""The characters that `\d` or `\pL` stand for, if one of them begins here."""
+        r"""Parses a class such as `\d` or `\pL` at the current position, or returns None if there is none."""
         if found := _CATEGORY.match(self._text, self._index):
             self._index = found.end()
             return character_classes.category(found[2] or found[3], is_negated=found[1] == "P")
@@ -183,10 +183,10 @@ class _Reader:
     # --- sets in brackets
 
     def _set(self) -> tuple[tuple[Part, ...], bool]:
-        """The parts of `[...]`, and whether all other characters are meant."""
+        """Parses `[...]`, and returns its parts and whether it is negated."""
         self._index += 1
         is_negated = self._take("^")
-        parts = [self._part()]  # a bracket that comes first is meant as it is
+        parts = [self._part()]  # a leading "]" is a literal
         while not self._take("]"):
             parts.append(self._part())
         return tuple(parts), is_negated
@@ -222,7 +222,7 @@ class _Reader:
         return _Piece(lambda made, after: made.add(after, characters=characters))
 
     def _take(self, text: str) -> bool:
-        """Whether a text comes next; it is passed then."""
+        """Consumes `text` if it comes next, and returns whether it did."""
         found = self._text.startswith(text, self._index)
         self._index += len(text) if found else 0
         return found

@@ -15,26 +15,26 @@ EXPRESSION_SIZE_MAX = 256
 
 
 def by_node(*names: str) -> bytes:
-    """The filter that names the members that are to answer."""
+    """Returns a filter that selects the members with these names."""
     return bytes((_BY_NODE,)) + pack([name_bytes(NodeName(name)) for name in names])
 
 
 def by_tag(tag: str, expression: str) -> bytes:
-    """The filter that asks members in whose tag the expression is found."""
+    """Returns a filter that selects the members whose tag contains a match of the regular expression."""
     return bytes((_BY_TAG,)) + pack({"Expr": expression, "Tag": tag})
 
 
 def matches(item: bytes, *, name: NodeName, tags: Mapping[str, str]) -> bool:
-    """Whether one filter lets a member through.
+    """Returns whether a filter selects the member with this name and these tags.
 
     Raises:
-        DecodeError: it is no filter, or one that is not run.
+        DecodeError: the filter is malformed, unsupported or too expensive.
     """
     if item[0] == _BY_NODE:
         return name_bytes(name) in _names(item)
     if item[0] != _BY_TAG:
         raise DecodeError(RejectReason.NOT_SUPPORTED, f"filter type {item[0]}")
-    from gossip.serf.expressions import automaton_for  # a fortieth of a node's start, and few ever ask so
+    from gossip.serf.expressions import automaton_for  # lazy: rarely needed, and 2.5% of a node's start-up
 
     body = unpack_map(memoryview(item)[1:])
     expression = read_bytes(body, b"Expr", EXPRESSION_SIZE_MAX).decode("utf-8", "replace")

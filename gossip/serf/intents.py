@@ -13,14 +13,14 @@ from gossip.serf.clock import LamportClock
 from gossip.serf.messages import Intent
 
 INTENTS_WAITING_MAX = 1_024
-"""Intents for members that are not known yet: the news of a member takes a second, and hardly a thousand join in it."""
+"""Maximum number of buffered intents for unknown members. A new member becomes known within about a second."""
 
 INTENT_LIFE_NS = 300 * 1_000_000_000
-"""How long an intent waits for its member; the value of the other implementation."""
+"""How long an intent for an unknown member is buffered, as in Serf."""
 
 
 class Status(enum.IntEnum):
-    """The status of a member; the numbers are the wire's."""
+    """The Serf status of a member. The values are those of the wire protocol."""
 
     ALIVE = 1
     LEAVING = 2
@@ -64,11 +64,11 @@ class MemberStatuses:
         return tuple(name for name, standing in self._standings.items() if standing.status in gone)
 
     def set_own(self, status: Status, time: int) -> None:
-        """This node's own status."""
+        """Sets this node's own status."""
         self._standings[self._name] = _MemberStatus(status, time)
 
     def on_present(self, name: NodeName, *, now_ns: int) -> None:
-        """SWIM found a member."""
+        """Marks a member as alive after SWIM reported its join, and applies any buffered intent."""
         standing = self._standings.pop(name, None)
         standing = _MemberStatus(Status.ALIVE, 0) if standing is None else _MemberStatus(Status.ALIVE, standing.time)
         self._make_room()
@@ -78,13 +78,13 @@ class MemberStatuses:
             self._apply(standing, waiting[0])
 
     def on_gone(self, name: NodeName) -> None:
-        """SWIM lost a member: it left if it had said so, else it failed."""
+        """Marks a member that SWIM reported gone: as left if it had announced that, otherwise as failed."""
         standing = self._standings.get(name)
         if standing is not None:
             standing.status = Status.LEFT if standing.status is Status.LEAVING else Status.FAILED
 
     def on_intent(self, intent: Intent, *, now_ns: int) -> bool:
-        """Takes an intent; true if it was news, which is passed on. Those about this node are the caller's."""
+        """Applies an intent about another node. Returns True if it is new and should be rebroadcast."""
         self._clock.witness(intent.time)
         standing = self._standings.get(intent.node)
         if standing is None:

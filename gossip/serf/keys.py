@@ -13,18 +13,18 @@ _CHANGES: Final = {"_serf_install-key": "install", "_serf_use-key": "use", "_ser
 _LIST: Final = "_serf_list-keys"
 
 NAMES: Final = frozenset({*_CHANGES, _LIST})
-"""The queries that `answer` takes."""
+"""The names of the queries that `answer` handles."""
 
 
 def answer(name: str, payload: bytes, keyring: Keyring | None, *, size_bytes_max: int) -> tuple[bytes, bool]:
-    """Carries out a query about keys.
+    """Executes a key management query.
 
     Args:
         name: one of `NAMES`.
-        size_bytes_max: of the answer; a list that does not fit is cut and says so.
+        size_bytes_max: maximum size of the response. A longer key list is truncated, with a message that says so.
 
     Returns:
-        The answer, and whether the keyring was changed.
+        The response, and whether the keyring was changed.
     """
     if keyring is None:
         return _response(result=False, message=_NO_KEYRING), False

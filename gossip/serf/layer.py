@@ -65,24 +65,24 @@ _IN_MESSAGES = frozenset(SerfType) - {
     SerfType.KEY_REQUEST,
     SerfType.KEY_RESPONSE,
 }
-"""Types that come as messages of their own; the others come inside of something."""
+"""The types that are sent as top-level user messages. The others appear only in a push/pull, query or response."""
 
 FOREIGN_BYTE_MIN = 0x80
-"""First bytes from here on are free for applications: lower ones are, or may become, types of this layer."""
+"""Application messages must start with this byte or a higher one. Lower values are reserved for Serf's types."""
 
 _JOIN_KEY = "\0serf join"
-"""Under which the newest join intent replaces the one queued; no key of an application begins like that."""
+"""The broadcast key of join intents, so that a new one replaces the queued one. The NUL prevents collisions."""
 
 _GONE = (MemberChange.DIED, MemberChange.LEFT)
 
 
 class Serf:
-    """The membership machine of one node with the Serf layer; nothing that a peer sends makes a method raise.
+    """One node's SWIM state machine with the Serf layer on top. No input from a peer makes a method raise.
 
     Args:
-        swim: the machine below; fresh, and driven through this object only.
-        swim_config: the options that `swim` was made with.
-        rng: numbers of queries come from it.
+        swim: a newly created SWIM state machine, which must be driven only through this object.
+        swim_config: the options that `swim` was created with.
+        rng: the source of query ids and other random choices.
     """
 
     def __init__(self, swim: Swim, config: SerfConfig, *, swim_config: SwimConfig, rng: Random) -> None:
@@ -105,7 +105,7 @@ class Serf:
         swim.set_state(self._state)
         swim.set_ack_payload(lambda: encode_coordinate(self._vivaldi.own))
 
-    # --- what is known
+    # --- membership queries
 
     @property
     def local(self) -> Member:
@@ -114,11 +114,11 @@ class Serf:
 
     @property
     def local_health(self) -> int:
-        """The health score of the machine below."""
+        """SWIM's local health score."""
         return self._swim.local_health
 
     def members(self) -> list[Member]:
-        """This node, the present, and those that failed or left within `SwimConfig.reconnect_timeout_s`."""
+        """Returns this node, the running members, and those that failed or left within `reconnect_timeout_s`."""
         return self._gone.joined(self._swim.members(), local=self.local.name)
 
     def member(self, name: str) -> Member | None:
@@ -137,28 +137,28 @@ class Serf:
         return self._vivaldi.own
 
     def rtt_s(self, name: str) -> float | None:
-        """The estimated round-trip time to a member; None until it has answered a ping with its coordinate."""
+        """Returns the estimated round-trip time to a member, or None until an ack has delivered its coordinate."""
         other = self._vivaldi.get(NodeName(name))
         return None if other is None else self._vivaldi.own.distance_s(other)
 
-    # --- the five verbs
+    # --- inputs, timers and outputs
 
     def receive(self, datagram: bytes, source: Endpoint, *, now_ns: int) -> None:
-        """Takes one datagram."""
+        """Processes one received datagram."""
         self._swim.receive(datagram, source, now_ns=now_ns)
         self._digest(now_ns)
 
     def accept_stream(self, source: Endpoint, *, now_ns: int) -> StreamId | None:
-        """Numbers a connection that a peer opened; None means too many: close it at once."""
+        """Returns a stream id for an inbound connection, or None if there are too many and it must be closed."""
         return self._swim.accept_stream(source, now_ns=now_ns)
 
     def receive_stream(self, stream: StreamId, data: bytes, *, now_ns: int) -> None:
-        """Takes a chunk of a stream."""
+        """Processes a chunk received on a stream."""
         self._swim.receive_stream(stream, data, now_ns=now_ns)
         self._digest(now_ns)
 
     def close_stream(self, stream: StreamId, *, error: str | None = None, now_ns: int) -> None:
-        """The peer closed the stream, or it could not be opened."""
+        """Reports that the peer closed a stream, or that it could not be opened."""
         self._swim.close_stream(stream, error=error, now_ns=now_ns)
         self._digest(now_ns)
 
@@ -175,7 +175,7 @@ class Serf:
                 self._queries.finish(query)
 
     def next_deadline_ns(self) -> int | None:
-        """When `tick` is wanted again."""
+        """Returns the time at which `tick` must be called next."""
         deadlines = [due for due in (self._swim.next_deadline_ns(), self._timers.next_due_ns()) if due is not None]
         return min(deadlines, default=None)
 
@@ -192,12 +192,12 @@ class Serf:
     # --- commands
 
     def join(self, endpoints: Sequence[Endpoint], *, now_ns: int) -> None:
-        """Contacts nodes of the cluster; each gives a `JoinFinished`."""
+        """Contacts nodes of the cluster, and emits a `JoinFinished` for each."""
         self._swim.join(endpoints, now_ns=now_ns)
         self._digest(now_ns)
 
     def leave(self, *, now_ns: int) -> None:
-        """Departs in good order: first the intent, then the leave; `LeaveFinished` comes after both."""
+        """Leaves gracefully: gossips a leave intent, then SWIM's leave message, and then emits `LeaveFinished`."""
         if self._is_leaving:
             return
         # Marked before anything is sent: an echo of our own intent would look like an accusation and be refuted.
@@ -211,9 +211,9 @@ class Serf:
             self._leave_now(now_ns)
 
     def remove(self, name: str, *, now_ns: int) -> None:
-        """Says for a member that failed or left that it will not come back: nobody shows it or tries to reach it.
+        """Removes a failed or departed member everywhere, so that no node lists it or tries to reconnect to it.
 
-        One that is alive after all contradicts. Serf calls this a forced leave that prunes.
+        A member that is still alive refutes this. Serf calls the operation a force-leave with pruning.
         """
         intent = Intent(True, self._clock.increment(), NodeName(name), is_prune=True)
         self._on_intent(intent, now_ns)
@@ -239,7 +239,7 @@ class Serf:
         self._extra = state
 
     def broadcast(self, payload: bytes, *, key: str | None = None, now_ns: int) -> Ticket:
-        """Spreads a message of the application; Serf's agents do not pass it on, and log a warning for each.
+        """Broadcasts an application message. Serf agents do not forward it, and log a warning for each.
 
         Raises:
             BroadcastTooLarge: it can never fit a packet; nothing was queued.
@@ -250,7 +250,7 @@ class Serf:
         return self._swim.broadcast(payload, key=key, now_ns=now_ns)
 
     def user_event(self, name: str, payload: bytes, *, can_coalesce: bool, now_ns: int) -> None:
-        """Sends an event to everybody, this node included.
+        """Broadcasts a user event to all members, including this node.
 
         Raises:
             BroadcastTooLarge: it is above the limit; nothing was sent.
@@ -266,11 +266,11 @@ class Serf:
     def query(
         self, name: str, payload: bytes, *, filters: tuple[bytes, ...] = (), timeout_ns: int | None = None, now_ns: int
     ) -> QueryId:
-        """Asks everybody else; `QueryResponse`s follow, then a `QueryFinished`.
+        """Sends a query to all other members. Emits a `QueryResponse` for each response, then `QueryFinished`.
 
         Raises:
             BroadcastTooLarge: it is above the limit; nothing was sent.
-            GossipError: too many queries wait for answers; nothing was sent.
+            GossipError: too many queries are in flight; nothing was sent.
         """
         timeout_ns = self._queries.default_timeout_ns() if timeout_ns is None else timeout_ns
         number = self._rng.getrandbits(31)
@@ -280,22 +280,22 @@ class Serf:
         return query
 
     def finish_query(self, query: QueryId) -> None:
-        """Stops to wait for answers before the time is over."""
+        """Ends a query before its timeout."""
         self._timers.cancel(query)
         self._queries.finish(query)
 
     def respond(self, query: Query, payload: bytes, *, now_ns: int) -> bool:
-        """Answers a query; false if its time is over.
+        """Responds to a query. Returns False if its deadline has passed.
 
         Raises:
-            BroadcastTooLarge: the answer does not fit; nothing was sent.
+            BroadcastTooLarge: the response exceeds the size limit; nothing was sent.
         """
         return self._queries.respond(query, payload, now_ns=now_ns)
 
-    # --- from the machine below
+    # --- events from SWIM
 
     def _digest(self, now_ns: int) -> None:
-        """Reads the events of the machine below; handling them may make it report more."""
+        """Handles SWIM's events until none are left. Handling an event may produce more."""
         while events := self._swim.take_events():
             for event in events:
                 self._on_event(event, now_ns)
@@ -356,7 +356,7 @@ class Serf:
             self._spread(data, now_ns)
 
     def _is_timely(self, message: Intent | EventMessage | QueryMessage) -> bool:
-        """Whether the time of a message is plausible: one far ahead would outdate the messages of honest members."""
+        """Whether a message's Lamport time is plausible. A time far ahead would make honest messages look stale."""
         match message:
             case Intent():
                 clock = self._clock
@@ -371,7 +371,7 @@ class Serf:
         return False
 
     def _spread(self, data: bytes, now_ns: int) -> None:
-        """Passes a message on as it came; one too long for a packet spreads with the tables."""
+        """Rebroadcasts a message unchanged. If it is too large for a packet, only push/pull can spread it."""
         try:
             self._swim.broadcast(data, now_ns=now_ns)
         except BroadcastTooLarge as error:
@@ -389,7 +389,7 @@ class Serf:
         return False
 
     def _on_departure(self, name: NodeName) -> None:
-        """A leave was announced; of a member that is gone it means that it will not be back."""
+        """Handles another member's leave intent. If that member is already gone, reconnect attempts stop."""
         status = self._standings.status(name)
         if status is None:
             self._gone.remove(name)

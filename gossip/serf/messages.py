@@ -20,10 +20,10 @@ _U32_MAX: Final = 2**32 - 1
 _TIMEOUT_NS_MAX: Final = 2**63 - 1
 
 EVENT_TIMES_MAX = 4_096
-"""Slots of recent events that one state may show: other implementations keep 512, and operators may raise that."""
+"""Maximum number of event slots in a received state. Serf keeps 512 by default, and operators can raise that."""
 
 STATUSES_MAX = 65_536
-"""Members in one state; several times as many as a table of ours may hold."""
+"""Maximum number of members in a received state, several times our default `members_max`."""
 
 _UNPACK_ERRORS = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 
@@ -45,7 +45,7 @@ class SerfType(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """A member says that it joins or leaves, or somebody says for a failed one that it is to count as left."""
+    """A member's announcement that it joins or leaves, or another node's request to treat a failed member as left."""
 
     is_leave: bool
     time: int
@@ -55,7 +55,7 @@ class Intent:
 
 @dataclass(frozen=True, slots=True)
 class EventMessage:
-    """An event of the application for everybody."""
+    """A user event, which is broadcast to all members."""
 
     time: int
     name: str
@@ -65,7 +65,7 @@ class EventMessage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueryMessage:
-    """A question to everybody, or to those that all filters match; answers go straight to `asker`."""
+    """A query for all members that match every filter. Responses are sent directly to `asker`."""
 
     time: int
     number: int
@@ -82,7 +82,7 @@ class QueryMessage:
 
 @dataclass(frozen=True, slots=True)
 class ResponseMessage:
-    """The answer of one member, or just its word that the question arrived."""
+    """One member's response to a query, or its acknowledgement of receipt if `is_ack` is True."""
 
     time: int
     number: int
@@ -101,7 +101,7 @@ class RelayMessage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """The state that a node adds to its table in an exchange. `extra` is ours: other implementations skip it."""
+    """The Serf state that is sent with a push/pull. `extra` is our extension, which other implementations ignore."""
 
     time: int
     event_time: int
@@ -142,7 +142,7 @@ def encode(message: SerfMessage) -> bytes:
 
 
 def encode_state(state: State) -> bytes:
-    """The user state of a table exchange."""
+    """Encodes the Serf state as the user state of a push/pull."""
     by_time: dict[int, list[dict[str, Any]]] = {}
     for event in state.events:
         by_time.setdefault(event.time, []).append({"Name": _raw(event.name), "Payload": event.payload or None})
@@ -200,7 +200,7 @@ def decode(data: bytes) -> SerfMessage:
     """Reads a message with its type byte.
 
     Raises:
-        DecodeError: it is none, or a field has a wrong type or range.
+        DecodeError: the message is malformed or unsupported, or a field has a wrong type or range.
     """
     kind = data[0] if data else -1
     if kind == SerfType.RELAY:
@@ -224,7 +224,7 @@ def decode_state(data: bytes) -> State:
     """Reads the user state of a table exchange.
 
     Raises:
-        DecodeError: it is none, or a field has a wrong type or range.
+        DecodeError: the data is not a Serf state, or a field has a wrong type or range.
     """
     if not data or data[0] != SerfType.STATE:
         raise DecodeError(RejectReason.NOT_SUPPORTED, "the user state of an exchange is not Serf's")

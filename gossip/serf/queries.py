@@ -23,10 +23,10 @@ from gossip.swim import Swim
 from gossip.versions import PROTOCOL_CRC, protocol_max
 
 QUERIES_MAX = 256
-"""Questions of this node that wait for answers at the same time; each waits some seconds."""
+"""Maximum number of this node's queries in flight. Each lasts a few seconds."""
 
 INTERNAL = "_serf_"
-"""Names of questions that applications never see begin like this."""
+"""The name prefix of internal queries, which are not delivered to the application."""
 
 
 @dataclass(slots=True)
@@ -36,7 +36,7 @@ class _Pending:
 
 
 class Queries:
-    """All questions of one node."""
+    """Tracks this node's outgoing queries and handles incoming queries."""
 
     def __init__(
         self,
@@ -60,16 +60,16 @@ class Queries:
         """Ignores queries that were asked before this node joined."""
         self._ring.minimum = max(self._ring.minimum, time)
 
-    # --- asking
+    # --- outgoing queries
 
     def ask(
         self, name: str, payload: bytes, *, number: int, items: tuple[bytes, ...], timeout_ns: int
     ) -> tuple[QueryId, bytes]:
-        """Registers a question; returns its id and the message to spread.
+        """Registers a query, and returns its id and the message to broadcast.
 
         Raises:
-            BroadcastTooLarge: the message does not fit.
-            GossipError: too many questions wait for answers.
+            BroadcastTooLarge: the message exceeds the size limit.
+            GossipError: too many queries are in flight.
         """
         if len(self._pending) >= QUERIES_MAX:
             raise GossipError(f"{QUERIES_MAX} queries wait for answers; ask again later")
@@ -94,12 +94,12 @@ class Queries:
         return query, data
 
     def finish(self, query: QueryId) -> None:
-        """Stops to wait for answers."""
+        """Ends a query. Later responses are ignored."""
         if self._pending.pop(query, None) is not None:
             self._emit(QueryFinished(query))
 
     def on_response(self, response: ResponseMessage) -> None:
-        """One answer; relays make copies, which count once."""
+        """Handles a response or ack. Duplicates, which relays produce, are ignored."""
         query = (response.time, response.number)
         pending = self._pending.get(query)
         if pending is None:
@@ -110,10 +110,10 @@ class Queries:
         seen.add(response.node)
         self._emit(QueryResponse(query, response.node, response.payload, response.is_ack))
 
-    # --- answering
+    # --- incoming queries
 
     def on_query(self, message: QueryMessage, *, now_ns: int) -> bool:
-        """A question of somebody; true if it is to be spread on."""
+        """Handles a received query. Returns True if it should be rebroadcast."""
         self.clock.witness(message.time)
         if not self._ring.add(message.time, message.number, clock=self.clock.time):
             return False
@@ -166,7 +166,7 @@ class Queries:
         return None
 
     def _conflict_answer(self, name: str) -> bytes | None:
-        """The member with that name, as far as we know; its bearers ask when there are two, and do not vote."""
+        """Returns our entry for a name, as a vote in a name conflict. A node does not vote on its own name."""
         if name == self._swim.local.name:
             return None
         member = self._swim.member(name)
@@ -174,10 +174,10 @@ class Queries:
         return bytes((SerfType.CONFLICT_RESPONSE,)) + pack(body)
 
     def respond(self, query: Query, payload: bytes, *, now_ns: int) -> bool:
-        """Answers a question; false if its time is over.
+        """Responds to a query. Returns False if its deadline has passed.
 
         Raises:
-            BroadcastTooLarge: the answer does not fit; nothing was sent.
+            BroadcastTooLarge: the response exceeds the size limit; nothing was sent.
         """
         if now_ns > query.deadline_ns:
             return False
@@ -199,7 +199,7 @@ class Queries:
         return is_other and member.is_alive and protocol_max(member.versions) >= PROTOCOL_CRC
 
     def on_relay(self, message: RelayMessage, *, now_ns: int) -> None:
-        """Hands an answer on; to members only, or we would be a tool to reach third parties."""
+        """Forwards a relayed response, but only to a member, so that it cannot be aimed at a third party."""
         if self._swim.member_at(message.destination) is None:
             self._refuse(RejectReason.UNKNOWN_TARGET, message.destination, "a relay to somebody who is no member")
         elif message.message[:1] != bytes((SerfType.QUERY_RESPONSE,)):
@@ -208,7 +208,7 @@ class Queries:
             self._swim.send_user_message(message.destination, message.message, now_ns=now_ns)
 
     def default_timeout_ns(self) -> int:
-        """How long answers are awaited when nothing else is said."""
+        """Returns the default query timeout, which grows with the logarithm of the cluster size."""
         digits = len(str(len(self._swim.members())))
         return to_ns(self._swim_config.gossip_interval_s) * self._config.query_timeout_multiplier * digits
 
@@ -217,10 +217,10 @@ class Queries:
 
 
 def check_size(what: str, data: bytes, maximum: int) -> None:
-    """Refuses a message above its limit.
+    """Checks the size of an encoded message.
 
     Raises:
-        BroadcastTooLarge: it is.
+        BroadcastTooLarge: the message exceeds `maximum`.
     """
     if len(data) > maximum:
         raise BroadcastTooLarge(f"the {what} takes {len(data)} bytes, at most {maximum} are allowed; send less")

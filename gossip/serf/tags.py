@@ -13,7 +13,7 @@ ROLE_TAG = "role"
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
-    """The metadata that shows as these tags; sorted, so equal tags are equal bytes.
+    """Encodes tags as metadata. The keys are sorted, so equal tags have equal bytes.
 
     Raises:
         ConfigError: they need more than 512 bytes.
@@ -25,7 +25,7 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
 
 
 def decode_tags(meta: bytes) -> dict[str, str]:
-    """The tags in metadata. Never fails: bytes that are no tags become the tag `role`, as Serf reads them."""
+    """Decodes tags from metadata, and never fails. As in Serf, metadata in another format becomes the tag `role`."""
     if not meta:
         return {}
     if meta[0] == TAGS_MARK:

@@ -16,7 +16,7 @@ class Tombstones:
     """The last entry of each member that is gone.
 
     Args:
-        life_ns: how long one is kept.
+        life_ns: how long an entry is kept.
         members_max: how many are kept; the members that have been gone longest are evicted.
     """
 
@@ -26,14 +26,14 @@ class Tombstones:
         self._members: dict[NodeName, Member] = {}
 
     def add(self, member: Member) -> None:
-        """A member failed or left."""
+        """Records a member that failed or left."""
         self._members.pop(member.name, None)
         if len(self._members) >= self._members_max:
             del self._members[next(iter(self._members))]
         self._members[member.name] = member
 
     def set_left(self, name: NodeName) -> None:
-        """Somebody said for a failed member that it is to count as left."""
+        """Changes a failed member's state to left, after a leave intent for it."""
         if name in self._members:
             self._members[name] = replace(self._members[name], state=MemberState.LEFT)
 
@@ -46,13 +46,13 @@ class Tombstones:
         return self._members.get(name)
 
     def joined(self, known: Iterable[Member], *, local: NodeName) -> list[Member]:
-        """The table of the machine below, with these entries for the members that are gone."""
+        """Returns this node and the running members from `known`, followed by the tombstones."""
         return [*(m for m in known if m.is_present or m.name == local), *self._members.values()]
 
     def expire(self, *, now_ns: int) -> None:
-        """Forgets those whose time is over.
+        """Removes the tombstones that are older than `life_ns`.
 
-        Complexity: O(those forgotten).
+        Complexity: O(removed tombstones).
         """
         while self._members:
             oldest = next(iter(self._members.values()))

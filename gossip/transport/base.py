@@ -10,19 +10,19 @@ from gossip.outputs import StreamId
 
 
 class Receiver(Protocol):
-    """Takes incoming datagrams and streams. None of its methods raises or blocks."""
+    """Receives a transport's incoming datagrams and streams. Its methods must not raise or block."""
 
     def on_datagram(self, data: bytes, source: Endpoint) -> None:
-        """A packet came."""
+        """Called for each received packet."""
 
     def on_batch_end(self) -> None:
-        """All packets that were waiting have been handed over; a good moment to answer."""
+        """Called after a batch of packets was delivered, so that the responses can be sent together."""
 
     def on_stream(self, source: Endpoint) -> StreamId | None:
-        """A peer connected; the answer is the number of the stream, or None to close it."""
+        """Called for an inbound connection. Returns its stream id, or None to close it."""
 
     def on_stream_data(self, stream: StreamId, data: bytes) -> None:
-        """A chunk came."""
+        """Called for each chunk received on a stream."""
 
     def on_stream_end(self, stream: StreamId, error: str | None) -> None:
         """The peer closed the stream, or it failed, or it could not be opened. Not reported after `close_stream`."""
@@ -43,7 +43,7 @@ class Transport(Protocol):
         """
 
     def send_datagram(self, destination: Endpoint, data: bytes) -> None:
-        """Sends a packet or loses it; never blocks, never raises."""
+        """Sends a packet, best effort. Never blocks or raises."""
 
     def open_stream(self, stream: StreamId, destination: Endpoint, data: bytes) -> None:
         """Connects in the background and writes `data`; a failure is reported as the end of the stream."""
@@ -52,7 +52,7 @@ class Transport(Protocol):
         """Writes to an open stream; nothing happens if it is gone."""
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after the bytes that were written; an unknown one is no error."""
+        """Closes a stream after flushing the written bytes. An unknown stream is ignored."""
 
     async def close(self) -> None:
-        """Closes everything; repeating is harmless."""
+        """Closes all sockets and streams. Idempotent."""

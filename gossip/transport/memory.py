@@ -22,12 +22,12 @@ class MemoryNetwork:
 
     Args:
         loss: share of packets that are lost, 0 to 1.
-        rng: decides which.
+        rng: chooses the packets that are lost.
     """
 
     def __init__(self, *, loss: float = 0.0, rng: Random | None = None) -> None:
         self._loss = loss
-        self._rng = Random(0) if rng is None else rng  # noqa: S311 - a test's network is to be repeatable
+        self._rng = Random(0) if rng is None else rng  # noqa: S311 - seeded for repeatable tests
         self._bound: dict[Endpoint, MemoryTransport] = {}
         self._next_port = _PORT_FIRST
         self.is_cut: Callable[[Endpoint, Endpoint], bool] = lambda source, destination: False
@@ -38,10 +38,10 @@ class MemoryNetwork:
         return MemoryTransport(self, bind)
 
     def bind(self, endpoint: Endpoint, transport: "MemoryTransport") -> Endpoint:
-        """Gives an endpoint to a transport.
+        """Assigns an endpoint to a transport, and returns it with the actual port.
 
         Raises:
-            PortTaken: another one has it.
+            PortTaken: another transport has the endpoint.
         """
         if not endpoint.port:
             self._next_port += 1
@@ -56,11 +56,11 @@ class MemoryNetwork:
         self._bound.pop(endpoint, None)
 
     def at(self, source: Endpoint, destination: Endpoint) -> "MemoryTransport | None":
-        """The transport that a stream from `source` reaches there."""
+        """Returns the transport at `destination`, or None if there is none or it is partitioned from `source`."""
         return None if self.is_cut(source, destination) else self._bound.get(destination)
 
     def packet_reaches(self, source: Endpoint, destination: Endpoint) -> "MemoryTransport | None":
-        """The transport that a packet reaches; None also by chance."""
+        """Like `at`, but also returns None if the packet is randomly lost."""
         return None if self._rng.random() < self._loss else self.at(source, destination)
 
 
@@ -88,13 +88,13 @@ class MemoryTransport:
         self._receiver = receiver
 
     def send_datagram(self, destination: Endpoint, data: bytes) -> None:
-        """Delivers in the next turn of the loop, or loses the packet."""
+        """Delivers a packet in the next loop iteration, unless it is lost."""
         target = self._network.packet_reaches(self._endpoint, destination)
         if target is not None and self._receiver is not None:
             asyncio.get_running_loop().call_soon(target.deliver, data, self._endpoint)
 
     def open_stream(self, stream: StreamId, destination: Endpoint, data: bytes) -> None:
-        """Connects in the next turn of the loop."""
+        """Connects in the next loop iteration."""
         asyncio.get_running_loop().call_soon(self._connect, stream, destination, data)
 
     def send_stream(self, stream: StreamId, data: bytes) -> None:
@@ -104,7 +104,7 @@ class MemoryTransport:
             asyncio.get_running_loop().call_soon(peer.feed, number, data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after the bytes that were written."""
+        """Closes a stream after delivering the written bytes."""
         if stream in self._peers:
             peer, number = self._peers.pop(stream)
             asyncio.get_running_loop().call_soon(peer.end, number)

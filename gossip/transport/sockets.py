@@ -32,7 +32,7 @@ class SocketTransport:
 
     @property
     def send_errors(self) -> int:
-        """Packets that the kernel did not take."""
+        """Number of packets that the kernel refused to send."""
         return 0 if self._udp is None else self._udp.send_errors
 
     async def start(self, receiver: Receiver) -> None:
@@ -40,7 +40,7 @@ class SocketTransport:
 
         Raises:
             PortTaken: another process has the port; nothing is left open.
-            GossipError: the address is not one of this machine.
+            GossipError: the address does not belong to this machine.
         """
         tcp_socket, udp_socket = _bind_both(self._bind)
         self._bind = Endpoint(self._bind.host, udp_socket.getsockname()[1])
@@ -49,7 +49,7 @@ class SocketTransport:
         await self._tcp.listen(tcp_socket)
 
     def send_datagram(self, destination: Endpoint, data: bytes) -> None:
-        """Sends a packet or loses it."""
+        """Sends a packet, best effort."""
         if self._udp is not None:
             self._udp.send(destination, data)
 
@@ -64,12 +64,12 @@ class SocketTransport:
             self._tcp.send(stream, data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream after the bytes that were written."""
+        """Closes a stream after flushing the written bytes."""
         if self._tcp is not None:
             self._tcp.close_stream(stream)
 
     async def close(self) -> None:
-        """Closes all sockets; repeating is harmless."""
+        """Closes all sockets. Idempotent."""
         if self._udp is not None:
             self._udp.close()
         if self._tcp is not None:
@@ -84,7 +84,7 @@ def _bind_both(bind: Endpoint) -> tuple[socket.socket, socket.socket]:
         try:
             return tcp, _bind(Endpoint(bind.host, port), socket.SOCK_DGRAM)
         except PortTaken:
-            # The kernel's choice for TCP may be taken for UDP; a port that was asked for is not negotiable.
+            # The port that the kernel chose for TCP may be in use for UDP. Retry, unless the port was specified.
             tcp.close()
             if bind.port or attempt == _PORT_TRIES - 1:
                 raise
@@ -100,11 +100,11 @@ def _bind(bind: Endpoint, kind: socket.SocketKind) -> socket.socket:
     try:
         bound.setblocking(False)
         if kind is socket.SOCK_STREAM:
-            # Only lets a restarted node listen while old connections linger; it does not let two listen at once.
+            # Lets a restarted node bind while old connections linger. It does not allow two listeners.
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         bound.bind((bind.host, bind.port))
         if kind is socket.SOCK_STREAM:
-            # A second listener fails here and not in bind if both set SO_REUSEADDR.
+            # With SO_REUSEADDR on both sockets, a port conflict may be detected here instead of in `bind`.
             bound.listen(128)
     except OSError as error:
         bound.close()

@@ -36,7 +36,7 @@ class TcpStreams:
             connection.write(data)
 
     def close_stream(self, stream: StreamId) -> None:
-        """Closes a stream once the written bytes have left, or gives up connecting."""
+        """Closes a stream after flushing the written bytes, or cancels its connection attempt."""
         dial = self._dials.pop(stream, None)
         if dial is not None:
             dial.cancel()
@@ -64,7 +64,7 @@ class TcpStreams:
             await loop.create_connection(lambda: connection, destination.host, destination.port)
         except OSError as error:
             self._dials.pop(stream, None)
-            # In the system's words: asyncio has the address in their place.
+            # Use the operating system's error text, because asyncio replaces it with the address.
             number = error.errno or 0
             self._receiver.on_stream_end(stream, os.strerror(number) if number > 0 else error.strerror or str(error))
             return
@@ -103,7 +103,7 @@ class _Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's.
+        # uvloop's transports are not subclasses of asyncio's.
         self._transport = cast("asyncio.Transport", transport)
         peername = transport.get_extra_info("peername") or ("", 0)
         self.peer = Endpoint(peername[0], peername[1])
@@ -116,7 +116,7 @@ class _Connection(asyncio.Protocol):
             self._receiver.on_stream_data(self._stream, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        # After close_stream the id is forgotten already, and the end is not reported.
+        # After `close_stream` the id is already removed, so the end is not reported.
         if self._stream is not None and self.on_gone(self._stream):
             self._receiver.on_stream_end(self._stream, None if exc is None else str(exc))
 

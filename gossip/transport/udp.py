@@ -10,7 +10,7 @@ from collections.abc import Callable
 from gossip.identity import Endpoint
 
 DRAIN_MAX = 64
-"""Packets per wake-up: enough to keep up with a flood, few enough that timers are served within a few milliseconds."""
+"""Maximum packets per wake-up. It keeps up with a flood, and delays timers by only a few milliseconds."""
 
 _READ_SIZE_BYTES = 65_536
 _BUFFER_SIZE_BYTES = 2 * 1024 * 1024
@@ -41,14 +41,14 @@ class UdpSocket:
         self._loop.add_reader(bound.fileno(), self._drain)
 
     def send(self, destination: Endpoint, data: bytes) -> None:
-        """Sends a packet; one that the kernel does not take is counted and lost, as on the wire."""
+        """Sends a packet. If the kernel refuses it, the packet is dropped and counted in `send_errors`."""
         try:
             self._socket.sendto(data, destination)
         except OSError:
             self.send_errors += 1
 
     def close(self) -> None:
-        """Stops reading and closes the socket; repeating is harmless."""
+        """Stops reading and closes the socket. Idempotent."""
         if self._socket.fileno() >= 0:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()
@@ -60,7 +60,7 @@ class UdpSocket:
             except (BlockingIOError, InterruptedError):
                 break
             except OSError:
-                # Linux reports the ICMP error of an earlier packet here; the next read goes on.
+                # Linux reports the ICMP error of an earlier packet here. The socket remains usable.
                 continue
             self._on_datagram(data, Endpoint(address[0], address[1]))
             if self._socket.fileno() < 0:
@@ -69,7 +69,7 @@ class UdpSocket:
 
 
 def _enlarge_buffer(bound: socket.socket) -> None:
-    """Asks for a large receive buffer, less and less until the kernel agrees."""
+    """Requests a large receive buffer, and halves the size until the kernel accepts it."""
     size = _BUFFER_SIZE_BYTES
     while size > _READ_SIZE_BYTES:
         try:
