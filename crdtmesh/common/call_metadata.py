@@ -8,7 +8,7 @@ STREAM_METADATA: Final = "crdtmesh.stream"
 """The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
 
 HEADERS_METADATA: Final = "crdtmesh.headers"
-"""The key of the headers of a contract's request, as a JSON object. Its caller takes headers and a status, too."""
+"""The key of a contract request's headers, as a JSON object. Such a caller accepts response headers and a status."""
 
 WAITING_METADATA: Final = "crdtmesh.waiting"
 """The key of the chain of turns that wait for this call, each identified by its node's run and its number."""
@@ -58,10 +58,10 @@ TICK_METADATA: Final = "crdtmesh.tick"
 """The key of a schedule's occurrence, in ISO 8601 in the schedule's time zone. The call may run later than that."""
 
 CALLER_METADATA: Final = "crdtmesh.caller"
-"""The key of the name of a client, on its way from the node that let it in to the one that runs its call."""
+"""The key of the client's name, passed from the authenticating node to the node that runs the call."""
 
 CONSUMER_METADATA: Final = "crdtmesh.consumer"
-"""The key of the host that a message of a shared consumer group is for, as its node numbers the hosts."""
+"""The key of the target host of a shared consumer group's message, as the number that its node gave the host."""
 
 CALL_ID_METADATA: Final = "crdtmesh.call-id"
 """The key of the id that a caller gives a durable call, to cancel or replace the call by it."""
@@ -94,19 +94,19 @@ NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_ME
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
-"""With the id of a job: for how many milliseconds its result is kept."""
+"""Sent with a job's id: how many milliseconds the job's result is kept."""
 
 JOB_PRIORITY_METADATA: Final = "crdtmesh.job-priority"
-"""With the id of a job: an integer. Among the waiting jobs of one action, a higher priority starts first."""
+"""Sent with a job's id: an integer. Among the waiting jobs of one action, a higher priority starts first."""
 
 JOB_PRIORITY_MAX: Final = 1_000_000
 """The largest absolute value of a priority."""
 
 JOB_NEW_METADATA: Final = "crdtmesh.job-new"
-"""With the id of a job: the id again, if it is random and was never sent before, so that no other node can have it."""
+"""Repeats a job's id if that id is random and was never sent before, which means that no node has the job yet."""
 
 JOB_DUE_METADATA: Final = "crdtmesh.job-due"
-"""With the id of a job that a turn submits: its due time in Unix milliseconds. The submission itself is due at once."""
+"""Sent with the id of a job that a turn submits: the job's due time in Unix ms. The submission is not delayed."""
 
 JOB_TIMEOUT_METADATA: Final = "crdtmesh.job-timeout"
-"""With the id of a job: how many milliseconds it may take from its beginning on."""
+"""Sent with a job's id: the job's timeout in milliseconds, counted from its start."""

@@ -16,7 +16,7 @@ _FORM: Final = re.compile(rf"{_NUMBER}|(?:{_PART.pattern})+")
 
 SYNC_MS: Final = 0
 NEVER_MS: Final = -1
-"""As the interval of the modes `sync` and `none`."""
+"""The interval values that represent the durability modes `sync` and `none`."""
 
 INTERVAL_DEFAULT_MS: Final = 100
 INTERVAL_MS_MAX: Final = 60_000
@@ -25,10 +25,12 @@ _INTERVAL: Final = re.compile(r"interval(?:\((\d{1,5})\))?")
 
 
 def duration_ms(text: str) -> int:
-    """Milliseconds of a length of time: a number and one of ms, s, m, h, d, or several; of seconds without.
+    """Parses a duration into milliseconds.
+
+    A duration is one or more numbers with a unit (ms, s, m, h or d), such as `1h30m`. A bare number means seconds.
 
     Raises:
-        ValueError: names the expected form.
+        ValueError: the text is not a duration of at least 1 ms. The message shows the expected format.
     """
     bare = text.strip()
     parts = _PART.findall(bare) or [(bare, "s")]
@@ -40,10 +42,10 @@ def duration_ms(text: str) -> int:
 
 
 def durability_ms(text: str) -> int:
-    """The interval of a mode as people write it.
+    """Parses a durability mode (`sync`, `none`, `interval` or `interval(MS)`) into its interval in milliseconds.
 
     Raises:
-        ValueError: names the expected form.
+        ValueError: the text is not a valid mode. The message shows the expected format.
     """
     if text in ("sync", "none"):
         return SYNC_MS if text == "sync" else NEVER_MS

@@ -4,28 +4,28 @@ import base64
 from typing import Final
 
 MESH_SYSTEM: Final = "_mesh"
-"""The system in which the mesh keeps its data about itself; clients may read it."""
+"""The system in which the mesh stores its own metadata. Clients may read it."""
 
 INSTANCE_SEPARATOR: Final = "\x1f"
-"""Between template and name in the key of an instance's state. No name has it, since names are printable."""
+"""Separates template and name in an instance's key. It cannot occur in names, because names are printable."""
 
 SPAWNED_PREFIX: Final = "spawned\x1f"
-"""So begin the keys in the mesh's own system that remember instances; system, separator and name follow."""
+"""Prefix of the keys in `MESH_SYSTEM` that record instances. It is followed by system, separator and name."""
 
 
 def entry_key(name: str, parent: str = "") -> str:
-    """The key under which the state of an actor, or of an instance of the template `parent`, is kept."""
+    """Returns the storage key of an actor's state. `parent` is the template if the actor is an instance."""
     return f"{parent}{INSTANCE_SEPARATOR}{name}" if parent else name
 
 
 def split_entry_key(key: str) -> tuple[str, str]:
-    """Name and template of whose state is kept under a key; the template is empty for all that are no instances."""
+    """Splits a storage key into (name, template). The template is empty if the actor is not an instance."""
     parent, separator, name = key.partition(INSTANCE_SEPARATOR)
     return (name, parent) if separator and parent else (key, "")
 
 
 def key_text(key: str) -> str:
-    """How errors and logs name the entry under a key: `'mary' (cart)` for the instance of a template."""
+    """Formats a key for errors and logs, such as `'mary' (cart)` for an instance of the template `cart`."""
     name, parent = split_entry_key(key)
     return f"{name!r:.64} ({ascii(parent)[1:-1]:.64})" if parent else f"{name!r:.64}"
 

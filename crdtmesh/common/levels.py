@@ -12,15 +12,15 @@ WRITE_LEVEL_METADATA: Final = "crdtmesh.write"
 """The key of a call's metadata that names the level of its writes."""
 
 READ_LEVEL_METADATA: Final = "crdtmesh.read"
-"""Likewise for a call that only reads."""
+"""The key of a call's metadata that names the level of a read-only call."""
 
 NODE_METADATA: Final = "crdtmesh.node"
-"""The name of the node whose host is to run the call, where several may."""
+"""The key that selects the node whose host runs the call, if several nodes could run it."""
 
 OPERATION_METADATA: Final = "crdtmesh.operation"
-"""The key of a call's metadata with its operation id: an operation done under that id is not done again."""
+"""The key of a call's operation id. An operation that was already applied under this id is not applied again."""
 
-# A level counts nodes of one cluster; memberlist clusters are run up to a few thousand.
+# A level counts nodes of one cluster, and the largest memberlist clusters have a few thousand.
 LEVEL_COUNT_MAX: Final = 9999
 
 _NUMBER: Final = "[0-9]{1,4}"
@@ -29,7 +29,7 @@ _MAJORITY: Final = re.compile(rf"majority(?:\((?:min_cap=({_NUMBER}))?(?:(?<=[0-
 
 
 class LevelInvalid(MeshError):
-    """The text names no level; nothing was applied."""
+    """The text is not a valid consistency level. Nothing was applied."""
 
     outcome: Literal["not_applied"] = "not_applied"
 
@@ -48,10 +48,10 @@ class Level:
     """A consistency level.
 
     Attributes:
-        kind: which of the four.
-        count: voters, for `to(n)` only.
-        min_cap: for `majority` only: at least so many, as far as there are voters.
-        extra: for `majority` only: so many beyond it; 1 covers one change of the voter list.
+        kind: local, to, majority or all.
+        count: for `to(n)` only: the number of voters.
+        min_cap: for `majority` only: require at least this many voters, or all voters if there are fewer.
+        extra: for `majority` only: voters required in addition to the majority. 1 covers one change of the voter list.
     """
 
     kind: LevelKind
@@ -61,7 +61,7 @@ class Level:
 
     @property
     def is_local(self) -> bool:
-        """This node's disk is all that it asks for."""
+        """Whether the level requires only this node."""
         return self.kind is LevelKind.LOCAL or (self.kind is LevelKind.TO and self.count <= 1)
 
     def __str__(self) -> str:
@@ -80,15 +80,15 @@ def parse_level(text: str) -> Level:
     """Reads `local`, `to(n)`, `majority`, `majority(min_cap=n,extra=n)` or `all`; the empty text is `local`.
 
     Raises:
-        LevelInvalid: it is none of them; nothing was applied.
+        LevelInvalid: the text is not a valid level. Nothing was applied.
     """
     if text in ("", "local"):
         return LOCAL
-    if text == "majority":  # as most calls that name a level have it; a regular expression takes ten times as long
+    if text == "majority":  # fast path for the most common level; the regex is ten times slower
         return MAJORITY
     if text == "all":
         return Level(LevelKind.ALL)
-    written = text if isinstance(text, str) else ""  # a number, from a program that no type checker has read
+    written = text if isinstance(text, str) else ""  # an untyped caller may pass a number
     match = _TO.fullmatch(written)
     if match is not None and int(match[1]) > 0:
         return Level(LevelKind.TO, int(match[1]))
@@ -102,10 +102,10 @@ def parse_level(text: str) -> Level:
 
 
 def level_in(metadata: Mapping[str, str], name: str) -> Level | None:
-    """The level that a call's metadata asks for under this name; None when it does not say.
+    """Returns the level under the metadata key `name`, or None if the key is absent.
 
     Raises:
-        LevelInvalid: it is none.
+        LevelInvalid: the value is not a valid level.
     """
     asked = metadata.get(name)
     return None if asked is None else parse_level(asked)

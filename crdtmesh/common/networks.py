@@ -22,7 +22,7 @@ _ENTRY: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class AllowedNetwork:
-    """A network, and the ports in it, that may be connected to."""
+    """An allow-list entry: a network and the range of ports that may be connected to."""
 
     network: Network
     port_first: int = 1
@@ -33,7 +33,7 @@ class AllowedNetwork:
         """Reads `NETWORK`, `NETWORK:PORT` or `NETWORK:FIRST-LAST`; IPv6 with ports in brackets: `[fd00::/8]:8090`.
 
         Raises:
-            ValueError: it is none of these.
+            ValueError: the text has none of these formats.
         """
         match = _ENTRY.fullmatch(text)
         if match is None:
@@ -48,31 +48,31 @@ class AllowedNetwork:
         return cls(network, first, last)
 
     def covers(self, address: Address, port: int) -> bool:
-        """Whether this entry allows it."""
+        """Returns whether this entry allows the address and port."""
         return address in self.network and self.port_first <= port <= self.port_last
 
 
 def joined(host: str, port: int) -> str:
-    """`HOST:PORT`, or `[V6]:PORT`."""
+    """Formats an address as `HOST:PORT`, or `[V6]:PORT` for IPv6."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def listening(host: str, port: int) -> socket.socket:
-    """A socket that listens at an address: at `::` for IPv4, too, as people mean it, and alone where there is no IPv6.
+    """Returns a listening socket. `::` also listens on IPv4, and only on IPv4 if dual-stack is unavailable.
 
     Raises:
-        OSError: the address can't be had.
+        OSError: the address cannot be bound.
     """
     if ":" not in host:
         return socket.create_server((host, port))
     is_for_both = ipaddress.ip_address(host).is_unspecified
     if is_for_both and not socket.has_dualstack_ipv6():
-        return socket.create_server(("0.0.0.0", port))  # noqa: S104 - the operator has said so
+        return socket.create_server(("0.0.0.0", port))  # noqa: S104 - the operator asked for all addresses
     return socket.create_server((host, port), family=socket.AF_INET6, dualstack_ipv6=is_for_both)
 
 
 def is_loopback_peer(text: str) -> bool:
-    """Whether an address is this machine's own; a socket for both families shows one as `::ffff:127.0.0.1`."""
+    """Whether an address is loopback, including the form `::ffff:127.0.0.1` that dual-stack sockets report."""
     address = ipaddress.ip_address(text.partition("%")[0])
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return (mapped or address).is_loopback
@@ -80,5 +80,5 @@ def is_loopback_peer(text: str) -> bool:
 
 def address_failure(error: OSError) -> str:
     """Returns the system's message for an address error, without the address that asyncio prepends."""
-    number = error.errno or 0  # below zero where a name can't be resolved, which `strerror` does not know
+    number = error.errno or 0  # negative for resolver errors, which `strerror` does not know
     return os.strerror(number) if number > 0 else error.strerror or str(error)

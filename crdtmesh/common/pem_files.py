@@ -22,17 +22,17 @@ from crdtmesh.common.text_files import UnreadableText, decode, has_mark
 
 HAS_PASSWORD: Final = "the private key has a password; take it away by openssl pkey -in FILE -out NEW"  # noqa: S105
 
-# Mail programs make one long dash of two.
+# Mail programs replace two hyphens with one long dash.
 _DASHES: Final = "[-\u2010-\u2015]{2,5}"
 _MARK: Final = re.compile(rf"{_DASHES}(BEGIN|END)\s([A-Z0-9\s]+){_DASHES}")
-# Line ends, also as JSON and shells write them, and the marks of a quotation.
+# Characters to strip from base64: whitespace, line breaks escaped by JSON or a shell, and mail quoting.
 _BETWEEN: Final = re.compile(r"\\[nr]|[\s>|]")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 _LINE_CHARS: Final = 64
 
 
 def pem(data: bytes) -> bytes:
-    """The certificates and keys of a PEM file as OpenSSL and gRPC want them, without the text around them.
+    """Returns the PEM blocks of a file in the strict format that OpenSSL and gRPC need, without other text.
 
     Raises:
         UnreadableText: there is no block, a block is truncated, or the encoding contradicts the byte-order mark.
@@ -57,14 +57,15 @@ def load_files(
     """Loads a certificate, its key and the trusted authorities into a TLS context.
 
     Args:
-        context: of either side.
-        certificate: with its chain.
+        context: a client or server context.
+        certificate: the certificate file, with its chain.
         key: its private key; None if it is in the certificate's file.
-        trusted: the authorities' certificates; None for no others than before.
+        trusted: the authorities' certificates, or None to add none.
 
     Raises:
         OSError: a file can't be read or used; `ssl.SSLError` is one.
-        UnreadableText: as in `pem`, or the private key is missing, or has a password that nobody can be asked for.
+        UnreadableText: as in `pem`, or the private key is missing, or has a password and there is no terminal to prompt
+            on.
     """
     if trusted is not None:
         with openssl_path(trusted) as found:
@@ -77,11 +78,13 @@ def load_files(
 
 @contextlib.contextmanager
 def openssl_path(path: Path) -> Iterator[Path]:
-    """Where OpenSSL, which takes the path of a certificate and its key only, reads a file as it was meant.
+    """Yields the path of a normalized copy of a PEM file, or the original path if it needs no repair.
+
+    This is needed because Python's `ssl` loads certificates and keys only from files.
 
     Raises:
-        OSError: it can't be read.
-        UnreadableText: as in `pem`; the file is named.
+        OSError: the file can't be read.
+        UnreadableText: as in `pem`, with the file's path in the message.
     """
     data = path.read_bytes()
     try:
@@ -100,7 +103,7 @@ def _label(mark: re.Match[str]) -> str:
 
 
 def _block(label: str, body: str) -> str:
-    bare = _BETWEEN.sub("", body).replace("=3D", "=")  # so mail programs send the sign
+    bare = _BETWEEN.sub("", body).replace("=3D", "=")  # "=3D" is "=" in quoted-printable mail
     if _BASE64.fullmatch(bare):
         body = "\n".join(bare[at : at + _LINE_CHARS] for at in range(0, len(bare), _LINE_CHARS))
     return f"-----BEGIN {label}-----\n{body.strip()}\n-----END {label}-----\n"

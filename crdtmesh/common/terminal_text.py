@@ -13,13 +13,13 @@ from typing import Any, Final
 from crdtmesh.common.entry_keys import split_entry_key
 
 _HARMLESS: Final = "\u200c\u200d\u00a0\u202f\u3000"
-"""Not printable by Python's rules, and ordinary in text: joiners, and the spaces of French and Japanese."""
+"""Characters that Python considers unprintable but are normal in text: joiners, and French and Japanese spaces."""
 
 _encoded: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
 def visible(text: str) -> str:
-    r"""A text on one line, with escapes as Python and bash's `$'cart\x1fmary'` read them back."""
+    r"""Escapes unprintable characters and line breaks in a form that Python and bash's `$'cart\x1fmary'` can parse."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() or each in _HARMLESS else ascii(each)[1:-1] for each in text)
@@ -32,12 +32,12 @@ def entry_text(system: str, key: str) -> str:
 
 
 def visible_lines(text: str) -> str:
-    """A text of several lines that are meant, such as a traceback."""
+    """Like `visible`, but keeps the line breaks of multi-line text, such as a traceback."""
     return "\n".join(map(visible, text.replace("\t", "    ").split("\n")))
 
 
 def json_text(value: Any) -> str:
-    """A value as one line of JSON that people can read; the escapes are JSON's."""
+    """Returns a value as one line of JSON, with only the unprintable characters escaped."""
     text = _encoded(value)
     if text.isprintable():
         return text

@@ -12,9 +12,9 @@ import re
 from typing import Final
 
 MARK: Final = "\ufeff"
-"""The byte-order mark as a character. A shell that puts a file into an argument leaves it in front of the text."""
+"""The byte-order mark as a character. A shell keeps it when it substitutes a file's text into an argument."""
 
-# The marks of UTF-32 come first: that of UTF-16 begins one of them.
+# UTF-32 is checked first, because the UTF-16 LE mark is a prefix of the UTF-32 LE mark.
 _ENCODINGS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -28,7 +28,7 @@ _COMMENT: Final = re.compile(r"\s+#.*", re.DOTALL)
 
 
 class UnreadableText(ValueError):
-    """Bytes that are no text in their encoding. The message names the line and the way out."""
+    """The bytes are not valid text in their encoding. The message names the line and says how to fix the file."""
 
 
 def saved_value(text: str) -> str:
@@ -59,7 +59,7 @@ def has_mark(data: bytes) -> bool:
 
 
 def decode(data: bytes) -> str:
-    """The text of a file.
+    """Decodes a file's bytes by its byte-order mark, and converts line endings to line feeds.
 
     Raises:
         UnreadableText: the bytes are in another encoding.

@@ -14,17 +14,19 @@ from typing import Final
 from crdtmesh.links.errors import CloseReason, RemoteProtocolError
 from crdtmesh.links.frames import BATCH_SIZE_BYTES_MAX, MESSAGE_OVERHEAD_BYTES, Channel
 
-# No honest receiver grants more than its window, which is at most 2 GiB; beyond this the credit would be unlimited.
+# A valid window is at most 2 GiB. Without this limit, a peer could grant unbounded credit.
 _CREDIT_BYTES_MAX: Final = 1 << 32
 
 
 class SendQueue:
-    """Messages of one channel that wait to be sent, and the credit to send them.
+    """The queued messages of one channel, and the credit for sending them.
+
+    A message's *cost* is its length plus `MESSAGE_OVERHEAD_BYTES`.
 
     Attributes:
-        channel: whose queue it is.
-        size_bytes: cost of all messages that wait.
-        credit_bytes: cost that may still be sent; 0 or below stops the channel.
+        channel: the channel of this queue.
+        size_bytes: total cost of the queued messages.
+        credit_bytes: cost that may still be sent. The channel is blocked while this is 0 or less.
     """
 
     __slots__ = ("_limit_bytes", "_messages", "channel", "credit_bytes", "size_bytes")
@@ -40,7 +42,7 @@ class SendQueue:
         return len(self._messages)
 
     def offer(self, payload: bytes) -> bool:
-        """Queue a message; False, and nothing queued, when that would exceed the limit."""
+        """Queues a message. Returns False without queueing it if that would exceed the limit."""
         size = self.size_bytes + len(payload) + MESSAGE_OVERHEAD_BYTES
         if size > self._limit_bytes:
             return False
@@ -49,10 +51,10 @@ class SendQueue:
         return True
 
     def grant(self, size_bytes: int) -> None:
-        """Add credit that the peer gave.
+        """Adds credit that the peer granted.
 
         Raises:
-            RemoteProtocolError: the sum is more than any honest window.
+            RemoteProtocolError: the total credit exceeds any valid window.
         """
         if self.credit_bytes + size_bytes > _CREDIT_BYTES_MAX:
             raise RemoteProtocolError(
@@ -63,10 +65,10 @@ class SendQueue:
         self.credit_bytes += size_bytes
 
     def take(self) -> list[bytes]:
-        """The messages for the next frame: as many as a batch and the credit permit, or one large message."""
+        """Dequeues the next frame's messages: as many as the batch size and credit allow, or one large message."""
         messages = self._messages
         if self.size_bytes <= BATCH_SIZE_BYTES_MAX and self.size_bytes <= self.credit_bytes:
-            taken = list(messages)  # the usual case: all that waits is one batch
+            taken = list(messages)  # the common case: everything fits in one batch
             messages.clear()
             self.credit_bytes -= self.size_bytes
             self.size_bytes = 0
@@ -101,10 +103,10 @@ class ReceiveWindow:
         self._owed_bytes = 0
 
     def receive(self, payloads: list[bytes]) -> int:
-        """Account for messages that arrived; returns their cost.
+        """Charges received messages to the window, and returns their cost.
 
         Raises:
-            RemoteProtocolError: the last of them was sent without credit.
+            RemoteProtocolError: the peer had no credit left for the last message.
         """
         last = len(payloads[-1]) + MESSAGE_OVERHEAD_BYTES
         cost = sum(map(len, payloads)) + MESSAGE_OVERHEAD_BYTES * len(payloads)
@@ -117,10 +119,10 @@ class ReceiveWindow:
         return cost
 
     def consume(self, cost: int) -> int:
-        """The owner took messages of that cost; returns the credit to grant now, 0 for none yet.
+        """Records that the application consumed messages of this cost. Returns the credit to grant now, or 0.
 
-        Credit goes out in steps of half a window: rarely enough to cost nothing, early enough that a sender with a
-        prompt receiver never stops.
+        Credit is granted in steps of half a window. That keeps credit frames rare, and a sender never stalls if the
+        receiver keeps up.
         """
         self._owed_bytes += cost
         if self._owed_bytes * 2 < self._window_bytes:

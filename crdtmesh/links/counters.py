@@ -14,11 +14,11 @@ class LinkCounters:
     """Totals over all links of one node since its start; never reset, changed only by the links.
 
     Attributes:
-        frames_in, frames_out, bytes_in, bytes_out: that passed the sockets.
+        frames_in, frames_out, bytes_in, bytes_out: totals of the link protocol's traffic.
         messages_in, messages_out: application messages; many share a frame.
         closed: sessions ended, by reason (a closed set, so its size is fixed).
         queue_refusals: sends refused because the channel's queue was full, by channel number.
-        dials, dials_failed, connections_accepted, connections_dropped: connections, before any hello.
+        dials, dials_failed, connections_accepted, connections_dropped: TCP connections, counted before the handshake.
         callback_errors: exceptions that a callback of the node raised.
     """
 

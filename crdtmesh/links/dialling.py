@@ -18,20 +18,20 @@ P = TypeVar("P", bound=asyncio.Protocol)
 async def dial(protocol: Callable[[], P], host: str, port: int, *, timeout_s: float) -> P:
     """Connects, and hands the connection to a protocol, which is always notified when the connection ends.
 
-    Cancelled before the socket is connected, nothing was made. Cancelled later, the protocol gets its connection all
-    the same; its owner closes it there.
+    If the call is cancelled before the socket is connected, no protocol is created. If it is cancelled later, the
+    protocol still receives the connection, and its owner must close it.
 
     Args:
         protocol: makes the protocol; called once the socket is connected.
         host: an address, or a name, whose addresses are tried in turn.
-        timeout_s: for the name and the TCP handshake, in seconds.
+        timeout_s: limit for name resolution and the TCP handshake, in seconds.
 
     Returns:
         The protocol, connected.
 
     Raises:
-        TimeoutError: the limit passed first.
-        OSError: no address answers.
+        TimeoutError: the timeout expired.
+        OSError: no address accepted the connection.
     """
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(timeout_s):
@@ -45,7 +45,7 @@ async def _handed_over(loop: asyncio.AbstractEventLoop, protocol: Callable[[], P
 
 
 async def _connected(loop: asyncio.AbstractEventLoop, host: str, port: int) -> socket.socket:
-    """A socket to the first address that answers."""
+    """Returns a socket that is connected to the first address of `host` that accepts."""
     problem = OSError(f"no address of {host:.64}")
     for family, address in await _resolved(loop, host, port):
         attempt = socket.socket(family, socket.SOCK_STREAM)
@@ -64,7 +64,7 @@ async def _connected(loop: asyncio.AbstractEventLoop, host: str, port: int) -> s
 
 
 async def _resolved(loop: asyncio.AbstractEventLoop, host: str, port: int) -> list[tuple[int, Any]]:
-    """Families with addresses; an address that is written as such needs no resolver, and its thread."""
+    """Returns (family, address) pairs. An IP literal bypasses the resolver and its worker thread."""
     for family in (socket.AF_INET, socket.AF_INET6):
         with contextlib.suppress(OSError):
             socket.inet_pton(family, host)

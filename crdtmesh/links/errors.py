@@ -16,13 +16,13 @@ import enum
 import reprlib
 from typing import Final, Literal
 
-_TEXT_CHARS_MAX: Final = 64  # what a log line or an error may quote from a peer
+_TEXT_CHARS_MAX: Final = 64  # maximum length of a peer's text in a log line or error
 
 
 def bounded(value: object) -> str:
-    """A `repr` of something from outside, safe for a log line: escaped, and at most 64 characters."""
-    # The cut comes before `repr` as well: the repr of a megabyte is a megabyte, and that of 1,000 nested lists, which
-    # fit into a hello, is a RecursionError.
+    """Returns a `repr` of untrusted data that is safe to log: escaped, and at most 64 characters."""
+    # Truncate before calling `repr` too. The repr of a megabyte takes a megabyte, and the repr of 1,000 nested lists,
+    # which fit in a hello, raises RecursionError.
     if isinstance(value, str | bytes):
         text = repr(value[:_TEXT_CHARS_MAX])
     else:
@@ -33,11 +33,11 @@ def bounded(value: object) -> str:
 class CloseReason(enum.StrEnum):
     """Why a link ended. A closed set: the value goes into metrics and into the goodbye frame."""
 
-    GOODBYE = "goodbye"  # asked for by the owner of this side
-    SHUTDOWN = "shutdown"  # the whole node goes
-    NOT_A_PEER = "not_a_peer"  # membership does not name this node, or not this start of it
+    GOODBYE = "goodbye"  # the owner of the session closed it
+    SHUTDOWN = "shutdown"  # the node is shutting down
+    NOT_A_PEER = "not_a_peer"  # membership does not list this node, or lists another run of it
     DUPLICATE = "duplicate"  # another connection to the same peer is kept
-    NOT_YET = "not_yet"  # one of the two has to do something before there can be a link
+    NOT_YET = "not_yet"  # one of the nodes is not ready for a link yet (see `greeting`)
     REPLACED = "replaced"  # the peer dialled again, so it no longer uses this connection
     PROTOCOL_VERSION = "protocol_version"
     CLUSTER = "cluster"
@@ -57,13 +57,13 @@ class CloseReason(enum.StrEnum):
 
 
 class LinkError(Exception):
-    """Any error of the peer links."""
+    """Base class of all errors of the peer links."""
 
     outcome: Literal["not_applied"] = "not_applied"
 
 
 class TlsFailed(LinkError):
-    """The bytes that came are no TLS of a peer that may talk to us. The channel is of no further use."""
+    """The peer does not speak TLS, or failed authentication. The channel is unusable."""
 
 
 class LocalProtocolError(LinkError):
@@ -71,7 +71,7 @@ class LocalProtocolError(LinkError):
 
 
 class MessageTooLargeError(LocalProtocolError):
-    """A message that no frame may carry. Nothing was queued; sending it again cannot help."""
+    """A message exceeds the size limit. Nothing was queued, and retrying cannot succeed."""
 
 
 class RemoteProtocolError(LinkError):

@@ -31,7 +31,7 @@ from crdtmesh.links.errors import CloseReason, RemoteProtocolError, bounded
 
 
 class Channel(enum.IntEnum):
-    """The channels of a link; a lower number goes first."""
+    """The channels of a link. A lower number has a higher priority."""
 
     CONTROL = 0
     INVOKE = 1
@@ -49,24 +49,24 @@ class _Kind(enum.IntEnum):
     LARGE = 6
 
 
-# Cost of a message in queues, windows and batches beyond its length: a Python bytes object takes 33 bytes and its
-# slot in a list or deque 8 to 16, so a flood of empty messages is bounded like one of large ones.
+# Added to a message's length when it is charged to queues, windows and batches. A bytes object takes 33 bytes and its
+# slot in a list or deque 8 to 16, so this also bounds the memory of a flood of empty messages.
 MESSAGE_OVERHEAD_BYTES: Final = 64
 
-# All limits below are part of the protocol: both sides must agree, so they are no options.
+# The limits below are part of the protocol. Both sides must agree on them, so they are not configurable.
 #
-# The whole gain of batching is reached at about 128 messages; 128 KiB holds 800 of 100 bytes. It also bounds what the
-# general decoder may be made to build: 128 Ki empty lists of 64 bytes, or its 1,024 levels of nested arrays with room
-# for 2,048 elements each; 16 MiB at worst, and dropped at once.
+# Batching gains nothing beyond about 128 messages, and 128 KiB holds 800 messages of 100 bytes. The limit also bounds
+# what a hostile frame can make the general decoder allocate: 128 Ki empty lists of 64 bytes, or 1,024 nested arrays of
+# 2,048 slots. That is 16 MiB at worst, and is freed immediately.
 BATCH_SIZE_BYTES_MAX: Final = 128 << 10
 _BATCH_MESSAGES_MAX: Final = BATCH_SIZE_BYTES_MAX // MESSAGE_OVERHEAD_BYTES
 # The largest hello is 860 bytes (see `options`); a goodbye carries at most 200 characters.
 HANDSHAKE_FRAME_SIZE_BYTES_MAX: Final = 1024
 _GOODBYE_DETAIL_CHARS_MAX: Final = 200  # at most 800 bytes of UTF-8
-# Elements of an array in a small frame: a hello has 9 and its capabilities 16; the rest is room for later versions.
+# Maximum array length in a small frame. A hello has 9 fields and up to 16 capabilities; the rest is for later versions.
 _SMALL_ARRAY_MAX: Final = 32
 _INTEGER_MAX: Final = (1 << 32) - 1
-CREDIT_BYTES_MAX: Final = _INTEGER_MAX  # of one credit frame
+CREDIT_BYTES_MAX: Final = _INTEGER_MAX  # maximum in one credit frame
 
 _LENGTH: Final = struct.Struct(">I")
 _TLS_HANDSHAKE: Final = 0x1603  # a TLS connection begins with a record of type 22, version 3
@@ -78,7 +78,7 @@ _BYTES_ONLY: Final = frozenset({bytes})
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """First frame of each side, not yet judged: fields have the right types and nothing more."""
+    """The first frame of each side. Decoding checks only the field types; `handshake` checks the values."""
 
     magic: str
     version: int
@@ -132,10 +132,10 @@ Frame = Hello | Ping | Pong | Credit | Goodbye | Messages
 
 
 class FrameDecoder:
-    """Cuts a byte stream into frames, in whatever chunks it comes.
+    """Splits a byte stream into frames, however the stream is chunked.
 
     Attributes:
-        limit_bytes: frames above it are refused when their length is read. May be raised between two frames.
+        limit_bytes: a larger frame is rejected as soon as its length is read. It may be raised between frames.
     """
 
     __slots__ = ("_buffer", "_offset", "limit_bytes")
@@ -153,13 +153,13 @@ class FrameDecoder:
     def feed(self, data: bytes) -> None:
         """Add received bytes. Frames are then taken with `next_frame` until it returns None."""
         if self._offset >= len(self._buffer):
-            self._buffer = data  # the usual case: whole frames, parsed where they are
+            self._buffer = data  # the common case: whole frames, parsed without copying
         elif self._offset or isinstance(self._buffer, bytes):
             rest = bytearray(memoryview(self._buffer)[self._offset :])
             rest += data
             self._buffer = rest
         else:
-            self._buffer += data  # a large frame arriving piece by piece: amortised
+            self._buffer += data  # a large frame that arrives in pieces; appending is amortised O(1)
         self._offset = 0
 
     def next_frame(self) -> bytes | bytearray | None:
@@ -196,10 +196,11 @@ class FrameDecoder:
 
 
 def decode(body: bytes | bytearray) -> Frame:
-    """The frame in `body`.
+    """Decodes a frame body.
 
     Raises:
-        RemoteProtocolError: with reason `malformed`, for everything that is not exactly a frame of the table above.
+        RemoteProtocolError: with reason `malformed`, if the body does not exactly match a frame in the module
+            docstring.
 
     Complexity: O(len(body)) time; memory at most 16 MiB besides the payload, see BATCH_SIZE_BYTES_MAX.
     """
@@ -211,7 +212,7 @@ def decode(body: bytes | bytearray) -> Frame:
     if len(body) > HANDSHAKE_FRAME_SIZE_BYTES_MAX:
         raise _malformed(f"frame kind {kind} of at most {HANDSHAKE_FRAME_SIZE_BYTES_MAX} bytes", len(body))
     fields = _unpack(body, _SMALL_ARRAY_MAX)
-    if type(fields) is not list or not fields or fields[0] != kind:  # so that True and 1.0 are no kinds
+    if type(fields) is not list or not fields or fields[0] != kind:  # rejects kinds encoded as True or 1.0
         raise _malformed("a known frame", fields)
     match fields:
         case [_Kind.PING, token] if _is_integer(token, 0):
@@ -232,7 +233,7 @@ def _unpack(body: bytes | bytearray, array_max: int) -> Any:
     try:
         return msgpack.unpackb(body, max_array_len=array_max, max_map_len=0, max_ext_len=0)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
-        # Everything msgpack raises for bad bytes; str(error) holds lengths and offsets, never more than a line.
+        # These cover all of msgpack's errors for bad input. Their text is one line with lengths and offsets.
         raise RemoteProtocolError(CloseReason.MALFORMED, f"msgpack expected: {bounded(str(error))}") from error
 
 
@@ -249,7 +250,7 @@ def _decode_batch(body: bytes | bytearray) -> Messages:
 
 
 def _decode_large(body: bytes | bytearray) -> Messages:
-    # With a `bin` header in its place the rest is that one byte string or an error: nothing can be nested in it.
+    # The `bin` header guarantees that the rest is a single byte string, so it cannot contain nested arrays.
     if len(body) < 5 or body[0] != 0x93 or body[2] >= len(_CHANNELS) or body[3] not in _BIN_MARKERS:
         raise _malformed("[6, channel, bytes]", bytes(body[:8]))
     _, channel, payload = _unpack(body, 3)
@@ -257,7 +258,7 @@ def _decode_large(body: bytes | bytearray) -> Messages:
 
 
 def _decode_hello(rest: list[Any]) -> Hello:
-    # Later versions may append fields; they are ignored here, so that the version check can give the better answer.
+    # Ignore fields that later versions append, so that an incompatible peer gets the clearer version error.
     if len(rest) >= 8:
         magic, version, version_min, cluster, node, start_id, window, capabilities = rest[:8]
         if (
@@ -284,7 +285,7 @@ def _malformed(expected: str, came: object) -> RemoteProtocolError:
 
 
 class FrameEncoder:
-    """Writes frames. Holds one msgpack packer, because making one costs more than most frames."""
+    """Encodes frames. It reuses one msgpack packer, because creating one costs more than most frames do."""
 
     __slots__ = ("_packer",)
 
@@ -328,7 +329,7 @@ class FrameEncoder:
         return self._frame((int(_Kind.GOODBYE), str(reason), detail[:_GOODBYE_DETAIL_CHARS_MAX]))
 
     def batch(self, channel: Channel, payloads: list[bytes]) -> list[bytes]:
-        """A frame with several messages, as pieces to join. Their cost is at most BATCH_SIZE_BYTES_MAX."""
+        """Returns a batch frame as pieces to join. The messages' cost must not exceed `BATCH_SIZE_BYTES_MAX`."""
         body: bytes = self._packer.pack((_BATCH, int(channel), payloads))
         return [_LENGTH.pack(len(body)), body]
 
@@ -342,5 +343,5 @@ _BATCH: Final = int(_Kind.BATCH)
 
 
 def frame_size_bytes_max(message_size_bytes_max: int) -> int:
-    """The largest frame body that may come once a session is up."""
+    """Returns the size limit of frame bodies in an established session."""
     return max(message_size_bytes_max + _LARGE_HEADER_BYTES, BATCH_SIZE_BYTES_MAX)

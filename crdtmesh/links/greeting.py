@@ -5,17 +5,18 @@ from typing import Protocol
 
 
 class Greeter(Protocol):
-    """Decides about both, on behalf of the node."""
+    """Supplies the node's capabilities, and decides whether a link to a peer may open."""
 
     def capabilities(self) -> Sequence[str]:
         """The capabilities for our hello at this moment."""
         ...
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
-        """Takes the capabilities in a peer's hello, just before the link is up.
+        """Called with the capabilities in a peer's hello, just before the link is established.
 
         Returns:
-            Why there can be no link yet, and the peer is dialled again; empty for a link.
+            An empty string to accept the link. Otherwise the reason for refusing it for now; the peer is dialled again
+            later.
         """
         ...
 
@@ -24,10 +25,10 @@ class PlainGreeter:
     """Has no capabilities, and links to every peer."""
 
     def capabilities(self) -> Sequence[str]:
-        """None."""
+        """Returns no capabilities."""
         return ()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
-        """No objection."""
+        """Accepts every peer."""
         del peer, capabilities
         return ""

@@ -33,7 +33,7 @@ def hello_of(identity: LinkIdentity, *, window_size_bytes: int) -> Hello:
 
 
 def check_hello(hello: Hello, *, local: LinkIdentity, expected_node: str | None) -> LinkIdentity:
-    """The identity that an acceptable hello states.
+    """Validates a hello, and returns the identity that it states.
 
     Args:
         expected_node: the node that was dialled; None on the accepting side.

@@ -14,12 +14,12 @@ class LinkedPeer:
 
     name: str
     address: PeerAddress
-    is_lower: bool  # our name is the lower one, so we dial first and our connection stays
+    is_lower: bool  # our name is lower, so we dial first and our connection wins if dials cross
     backoff: Backoff
     link: Connection | None = None
     link_since_ns: int = 0
-    heard_ns: int = 0  # by the last link, when that went down
+    heard_ns: int = 0  # when the previous link last received data
     dial: Connection | None = None
     dial_task: asyncio.Task[None] | None = None
     retry: asyncio.TimerHandle | None = None
-    trouble: str = ""  # why the last dial came to nothing
+    trouble: str = ""  # why the last dial failed

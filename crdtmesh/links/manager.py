@@ -33,13 +33,13 @@ from crdtmesh.observability.logs import RateLimit, RepeatFilter, event
 _LOG: Final = logging.getLogger("crdtmesh.links")
 
 # Losing a link that lasted this long resets the back-off. Links that end sooner count as failed dials,
-# so that two nodes which disagree about something do not connect and part in a tight loop.
+# so that two nodes which disagree about something do not connect and disconnect in a tight loop.
 _STABLE_NS: Final = 1_000_000_000
 
-# What a peer can make us log: ten lines in a burst, and one line per 100 ms for as long as it tries.
+# Rate limit for log lines that a peer can cause: a burst of ten, then one line per 100 ms.
 _LOGS_PER_S: Final = 10.0
 
-# Ends that are part of normal life and need no operator.
+# Close reasons that occur in normal operation and need no warning.
 _QUIET_REASONS: Final = frozenset(
     {
         CloseReason.GOODBYE,
@@ -57,8 +57,8 @@ class LinkManager:
     """All peer links of one node. Belongs to one event loop.
 
     Callbacks run on that loop, must not block, and may call `send`. `on_up(peer, start_id)` and `on_down(peer,
-    reason)` alternate for each peer; `on_message(peer, channel, payload)` comes only between them. A callback that
-    raises costs the link, and is counted and logged.
+    reason)` alternate for each peer; `on_message(peer, channel, payload)` comes only between them. If a callback
+    raises, the error is counted and logged, and the link is aborted.
 
     Attributes:
         counters: totals of all links.
@@ -77,13 +77,13 @@ class LinkManager:
         security: LinkSecurity | None = None,
         clock_ns: Callable[[], int] = time.monotonic_ns,
     ) -> None:
-        """Prepare; nothing is opened before `start`.
+        """Creates the manager. No socket is opened before `start`.
 
         Args:
             rng: for the jitter of the back-off.
-            on_up: a link to a peer is up.
-            on_down: the link is down; messages in flight may be lost.
-            on_message: a message came.
+            on_up: called when a link to a peer is established.
+            on_down: called when a link is lost. Messages in flight may be lost.
+            on_message: called for each received message.
             security: encryption and proof of identity; plain TCP when None.
         """
         self.counters = LinkCounters()
@@ -98,8 +98,8 @@ class LinkManager:
         self._clock_ns = clock_ns
         self._peers: dict[str, LinkedPeer] = {}
         self._connections: set[Connection] = set()  # every open transport; bounded by peers + connections_pending_max
-        self._pending: dict[Connection, None] = {}  # accepted, not admitted; oldest first; connections_pending_max
-        self._waiting: dict[Connection, LinkIdentity] = {}  # those of them whose hello is good
+        self._pending: dict[Connection, None] = {}  # accepted but not yet admitted, oldest first
+        self._waiting: dict[Connection, LinkIdentity] = {}  # the pending connections with a valid hello
         self._tasks: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
         self._is_closing = False
@@ -107,10 +107,10 @@ class LinkManager:
         self._log_limit = RateLimit(_LOGS_PER_S)
         self._is_news = RepeatFilter()
 
-    # --- life
+    # --- lifecycle
 
     async def start(self, host: str, port: int) -> tuple[str, int]:
-        """Listen.
+        """Starts listening for connections.
 
         Returns:
             The bound address and port; `port` 0 picks a free one.
@@ -151,8 +151,8 @@ class LinkManager:
     def set_peers(self, peers: Mapping[str, PeerAddress]) -> None:
         """Replace the set of peers. Our own name is skipped.
 
-        A peer that is missing in `peers` loses its link; another start id of the same name replaces the link to the old
-        start; another address of the same start is used for the next dial.
+        The link to a peer that is missing from `peers` is closed. If a peer's start id changed, its link is replaced.
+        If only its address changed, the new address is used for the next dial.
         """
         for name in [name for name in self._peers if name not in peers]:
             self._forget(name)
@@ -176,7 +176,7 @@ class LinkManager:
         return record.link.send(channel, payload)
 
     def hold(self, peer: str, channel: Channel) -> None:
-        """Deliver no more messages of this channel for now; the peer's sender stops when its window is used up."""
+        """Pauses the delivery of a channel's messages. The peer stops sending once its window is used up."""
         record = self._peers.get(peer)
         if record is not None and record.link is not None:
             record.link.session.hold(channel)
@@ -222,21 +222,21 @@ class LinkManager:
         self.counters.connections_accepted += 1
         self._pending[connection] = None
         if len(self._pending) > self._options.connections_pending_max:
-            # The oldest that has said nothing: an honest peer says hello within a round trip.
+            # Prefer the oldest connection without a hello, because a real peer sends its hello within a round trip.
             silent = (other for other in self._pending if other not in self._waiting)
             self.counters.connections_dropped += 1
             detail = f"over connections_pending_max={self._options.connections_pending_max}"
             self._end(next(silent, next(iter(self._pending))), CloseReason.OVERLOADED, detail)
 
     def secured(self, connection: Connection) -> None:
-        """Refuse a channel whose other end is no node of this cluster, or not the node that was dialled."""
+        """Refuses a TLS peer that is not a node of this cluster, or is not the node that was dialled."""
         stranger = self._security.stranger(connection.channel, dialled=connection.peer_name)
         if stranger is not None:
             connection.session.refuse(stranger)
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
-        """Judge an accepted connection, or let it wait."""
-        if connection.session.is_closed:  # another frame behind the hello ended it
+        """Admits, parks or refuses an accepted connection that sent a valid hello."""
+        if connection.session.is_closed:  # a frame after the hello closed it
             return
         if self._is_unproven(connection, peer):
             return
@@ -274,12 +274,12 @@ class LinkManager:
         name = connection.peer_name
         record = self._peers.get(name) if name is not None else None
         if name is None or record is None or record.link is not connection:
-            return  # of a connection that was replaced: `on_down` was said
+            return  # this connection was replaced, and `on_down` was already called
         on_message = self._on_message
         try:
             for payload in payloads:
                 on_message(name, channel, payload)
-        except Exception:  # the outermost edge of the node's work on a message
+        except Exception:  # last resort for errors in the node's message handling
             self._callback_failed(connection)
 
     def closed(self, connection: Connection, closed: Closed) -> None:
@@ -301,7 +301,7 @@ class LinkManager:
         self._judge_waiting()
 
     def gone(self, connection: Connection) -> None:
-        """The transport is closed."""
+        """Forgets a connection whose transport has closed."""
         self._connections.discard(connection)
         if self._is_closing and not self._connections:
             self._all_gone.set()
@@ -328,7 +328,7 @@ class LinkManager:
         if link is not None:
             self._link_down(record, reason)
             self._end(link, reason, "membership says so", drains=True)
-        # After `on_down`, which may still ask for this peer; a callback may also have replaced the record.
+        # Delete the record only after `on_down`, which may still query this peer or may have replaced the record.
         if self._peers.get(name) is record:
             del self._peers[name]
 
@@ -379,7 +379,7 @@ class LinkManager:
         connection.pump()
 
     def _introduced(self) -> LinkIdentity:
-        """This node's identity with its capabilities of now."""
+        """Returns this node's identity with its current capabilities."""
         return replace(self._identity, capabilities=tuple(self.greeter.capabilities()))
 
     def _may_have_crossed(self, record: LinkedPeer, link: Connection) -> bool:
@@ -433,7 +433,7 @@ class LinkManager:
     def _judge_answer(
         self, connection: Connection, peer: LinkIdentity, record: LinkedPeer | None
     ) -> tuple[CloseReason, str] | None:
-        """Why a dialled connection that was answered is not wanted; None when it is."""
+        """Returns the reason for closing a dialled connection after the peer's hello, or None to keep it."""
         if record is None or record.dial is not connection:
             return CloseReason.DUPLICATE, "this dial was abandoned"
         if peer.start_id != record.address.start_id:
@@ -444,7 +444,10 @@ class LinkManager:
         return (CloseReason.NOT_YET, objection) if objection else None
 
     def _is_unproven(self, connection: Connection, peer: LinkIdentity) -> bool:
-        """Ends a connection whose channel does not prove its hello; the peer is not told why."""
+        """Closes a connection whose certificate does not match its hello, and returns whether it did.
+
+        The peer is not told the reason.
+        """
         refusal = self._security.refusal(peer, connection.channel)
         if refusal is None:
             return False
@@ -466,7 +469,7 @@ class LinkManager:
             record.retry.cancel()
             record.retry = None
 
-    # --- ends
+    # --- closing and callbacks
 
     def _end(self, connection: Connection, reason: CloseReason, detail: str, *, drains: bool = False) -> None:
         connection.session.close(now_ns=self._clock_ns(), reason=reason, detail=detail, drains=drains)
@@ -475,7 +478,7 @@ class LinkManager:
     def _call(self, connection: Connection, callback: Callable[..., None], *arguments: object) -> None:
         try:
             callback(*arguments)
-        except Exception:  # the outermost edge of the node's work on the news
+        except Exception:  # last resort for errors in the node's callback
             self._callback_failed(connection)
 
     def _callback_failed(self, connection: Connection) -> None:
@@ -496,6 +499,6 @@ class LinkManager:
         )
 
     def _log(self, level: int, name: str, *, exc_info: bool = False, **fields: object) -> None:
-        # Every one of these lines can be caused by a peer.
+        # Rate-limited, because a peer can cause any of these lines.
         if _LOG.isEnabledFor(level) and self._log_limit():
             event(_LOG, level, name, exc_info=exc_info, suppressed=self._log_limit.suppressed, **fields)

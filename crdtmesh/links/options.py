@@ -6,7 +6,7 @@ from typing import Final
 NAME_BYTES_MAX: Final = 128
 START_ID_BYTES_MAX: Final = 32
 # A hello is the only frame an unadmitted peer may send, and it must fit HANDSHAKE_FRAME_SIZE_BYTES_MAX (1,024): two
-# names of 128, a start id of 32, 16 capabilities of 32 and their msgpack headers make 860 bytes.
+# names of 128, a start id of 32, 16 capabilities of 32 and their msgpack headers take 860 bytes.
 CAPABILITIES_MAX: Final = 16
 CAPABILITY_BYTES_MAX: Final = 32
 
@@ -19,7 +19,7 @@ class LinkIdentity:
         cluster: the cluster's name; nodes of other clusters are refused.
         node: the node's name, unique in the cluster; at most 128 bytes of UTF-8.
         start_id: fresh id of this run of the process, 1 to 32 bytes.
-        capabilities: names of optional features that this node speaks, at most 16 of 32 bytes.
+        capabilities: names of optional features that this node supports: at most 16, of 32 bytes each.
     """
 
     cluster: str
@@ -44,7 +44,7 @@ class LinkIdentity:
 
 @dataclass(frozen=True, slots=True)
 class PeerAddress:
-    """The link port of a peer and the start of that peer which it belongs to, as membership names them."""
+    """A peer's link address and the start id of its current run, as reported by membership."""
 
     host: str
     port: int
@@ -53,30 +53,30 @@ class PeerAddress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkOptions:
-    """Limits and times of peer links; one value for all links of a node.
+    """Limits and timeouts that apply to all peer links of a node.
 
     Attributes:
-        message_size_bytes_max: largest payload of one message, sent or received. Too small and a large entry can
-            never be replicated; too large and each peer may make us hold that much. Must be the same on every node.
-        window_size_bytes: bytes that one peer may have sent on one channel without our having taken them. Too small and
-            throughput falls to window / round trip; too large and a slow receiver holds more memory. A message may
-            overdraw it once, so the worst case for a peer is 4 x (window + message_size_bytes_max).
-        queue_size_bytes_max: bytes that may wait on one channel to be sent to one peer; a message costs its length
-            plus 64 bytes. A full queue refuses; it must hold the largest message.
-        repair_queue_size_bytes_max: likewise on the channel REPAIR, where all parts of one large message are queued at
-            once; at least the largest message of replication (`replication.options.MESSAGE_BYTES_MAX`).
+        message_size_bytes_max: largest payload of one message, sent or received. If it is too small, a large entry can
+            never be replicated. Each peer can make us buffer this much. It must be the same on every node.
+        window_size_bytes: bytes that a peer may send on one channel before we have consumed them. Throughput is at most
+            window / round trip, and a larger window costs a slow receiver more memory. One message may overdraw it, so
+            the worst case per peer is 4 x (window + message_size_bytes_max).
+        queue_size_bytes_max: size limit of the send queue for one channel and peer. A message costs its length plus 64
+            bytes. A full queue rejects messages. It must hold the largest message.
+        repair_queue_size_bytes_max: the same limit for the channel REPAIR, where all parts of a large replication
+            message are queued at once. It must be at least `replication.options.MESSAGE_BYTES_MAX`.
         keepalive_interval_s: a ping is sent after this long without data from the peer.
-        idle_timeout_s: the link is closed after this long without data from the peer; leave room for at
-            least two pings. Membership detects dead nodes faster: this is for dead *connections*.
-        handshake_timeout_s: from the start of a dial, or from an accepted connection, to an admitted hello; above
-            connect_timeout_s. Also how long an unknown node waits for membership to learn of it.
-        drain_timeout_s: how long an orderly close may spend on sending what is queued.
-        connect_timeout_s: for the TCP connection of one dial.
-        dial_delay_s: how much later than the lower name the higher name dials.
-        backoff_min_s: first delay after a failed dial or a lost link; it doubles, with jitter, up to the next.
+        idle_timeout_s: the link is closed after this long without data from the peer. It must allow for two pings. It
+            detects dead *connections*; membership detects dead nodes faster.
+        handshake_timeout_s: time from dialling or accepting a connection until the peer must be admitted. It must
+            exceed connect_timeout_s. It also limits how long an unknown node waits for membership to learn of it.
+        drain_timeout_s: how long a graceful close may spend on sending the queued messages.
+        connect_timeout_s: timeout of the TCP connect of one dial.
+        dial_delay_s: extra delay before the node with the higher name dials.
+        backoff_min_s: first delay after a failed dial or a lost link. It doubles, with jitter, up to backoff_max_s.
         backoff_max_s: longest delay between two dials of one peer.
-        connections_pending_max: connections that have no admitted peer yet; beyond, the oldest is dropped. Each
-            holds about 3 kB (a session and at most 1 kB of hello).
+        connections_pending_max: maximum number of accepted connections that are not admitted yet. Beyond it, the oldest
+            is dropped. Each holds about 3 kB (a session and at most 1 kB of hello).
     """
 
     message_size_bytes_max: int = 8 << 20

@@ -27,25 +27,25 @@ from crdtmesh.links.options import LinkOptions
 
 
 class Verdict(enum.Enum):
-    """What to do with a good hello on an accepted connection."""
+    """The decision about an accepted connection with a valid hello."""
 
     ADMIT = "admit"  # and drop our own dial, if one is in progress
-    REPLACE = "replace"  # admit, and close the link there is: the peer has lost it
-    PARK = "park"  # judge again when something changes
+    REPLACE = "replace"  # admit, and close the existing link, which the peer has lost
+    PARK = "park"  # decide again when membership, the link or our dial changes
 
 
 def dials_first(local: str, peer: str) -> bool:
-    """Whether `local` is the one of the two that dials without delay. Exactly one of two different names is."""
+    """Whether `local` dials `peer` without delay. This is true for exactly one node of each pair."""
     return local < peer
 
 
 def judge_inbound(*, is_lower: bool, is_known_start: bool, has_crossed: bool | None, is_dialling: bool) -> Verdict:
-    """Decide about an accepted connection whose hello is good.
+    """Decides what to do with an accepted connection that sent a valid hello.
 
     Args:
         is_lower: our name is the lower one.
-        is_known_start: membership knows the peer, and at this start id.
-        has_crossed: None without an established link to the peer; else whether we dialled it, and so lately that the
+        is_known_start: membership lists the peer with this start id.
+        has_crossed: None if there is no link to the peer. Otherwise whether we dialled that link so recently that the
             peer's dial may have crossed ours.
         is_dialling: we are currently dialling the peer.
     """
@@ -53,11 +53,11 @@ def judge_inbound(*, is_lower: bool, is_known_start: bool, has_crossed: bool | N
         return Verdict.PARK
     if has_crossed is None:
         return Verdict.PARK if is_lower and is_dialling else Verdict.ADMIT
-    # A crossed dial is dropped by its sender when it sees ours.
+    # Parking a crossed dial is enough, because the peer drops it when it receives ours.
     return Verdict.PARK if is_lower and has_crossed else Verdict.REPLACE
 
 
-# They take some seconds together.
+# With back-off, this many failed dials take a few seconds.
 _FAILURES_OFTEN: Final = 5
 
 
@@ -73,11 +73,11 @@ class Backoff:
 
     @property
     def has_failed_often(self) -> bool:
-        """Whether so many dials came to nothing that the peer is not just starting."""
+        """Whether enough dials have failed to rule out a peer that is merely starting."""
         return self._failures >= _FAILURES_OFTEN
 
     def next_delay_s(self) -> float:
-        """The delay after one more failure: between a half and the whole of the doubled step."""
+        """Counts a failure and returns the next delay: a random 50 to 100 % of the exponential step."""
         options = self._options
         # The exponent is capped so that a peer gone for a year does not overflow a float.
         step_s = min(options.backoff_max_s, options.backoff_min_s * 2.0 ** min(self._failures, 32))
@@ -85,5 +85,5 @@ class Backoff:
         return step_s * self._rng.uniform(0.5, 1.0)
 
     def reset(self) -> None:
-        """Start again at the shortest delay: the peer was reached."""
+        """Returns to the shortest delay, after a successful link."""
         self._failures = 0

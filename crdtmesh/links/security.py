@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def is_loopback(bind: str) -> bool:
-    """Whether only this machine reaches an address.
+    """Returns whether an address is reachable only from this machine.
 
     Args:
         bind: an IP address, or `localhost`. Other names may resolve to anything and count as beyond loopback.
@@ -32,33 +32,33 @@ def is_loopback(bind: str) -> bool:
 
 
 class LinkSecurity(Protocol):
-    """How connections are encrypted, and how the name in a hello is proved by the channel."""
+    """Encrypts connections, and checks that the channel authenticates the name in a hello."""
 
     def channel(self, *, dials: bool) -> TlsChannel | None:
-        """For a new connection; None for plain TCP."""
+        """Returns the TLS channel for a new connection, or None for plain TCP."""
 
     def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
-        """Why the other end of a channel may not speak at all; None when it may.
+        """Returns why a channel's peer must be rejected before its hello is read, or None to accept it.
 
         Args:
             dialled: the node that was dialled; None for an accepted connection.
         """
 
     def refusal(self, peer: LinkIdentity, channel: TlsChannel | None) -> str | None:
-        """Why the channel does not prove that its other end is `peer`; None when it does."""
+        """Returns why the channel does not authenticate its other end as `peer`, or None if it does."""
 
 
 class PlainLinks:
-    """No encryption and no proof: loopback, or a network whose operator wrote `--insecure`."""
+    """No encryption or authentication. Used on loopback, or if the operator passed `--insecure`."""
 
     def channel(self, *, dials: bool) -> TlsChannel | None:
-        """Plain TCP."""
+        """Returns None, which selects plain TCP."""
         return None
 
     def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
-        """Everyone may speak."""
+        """Accepts every peer."""
         return None
 
     def refusal(self, peer: LinkIdentity, channel: TlsChannel | None) -> str | None:
-        """Everyone is believed."""
+        """Accepts every name."""
         return None

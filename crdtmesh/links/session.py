@@ -89,25 +89,25 @@ class LinkSession:
         """Start the handshake.
 
         Args:
-            dials: whether this side opened the connection, and so speaks first.
-            expected_node: the node that was dialled; any other one that answers is refused.
-            counters: where to count; a fresh set when None.
+            dials: whether this side opened the connection, and so sends its hello first.
+            expected_node: the node that was dialled; a response from any other node is refused.
+            counters: the counters to update, or None to create new ones.
         """
         self.counters = LinkCounters() if counters is None else counters
         self.state = State.GREETING
         self.dials = dials
         self.peer: LinkIdentity | None = None
         self.version: int | None = None
-        """Of the protocol, as both sides speak it; None before a good hello."""
+        """The negotiated protocol version, or None until a valid hello arrives."""
         self.round_trip_ns: int | None = None
-        """Of the last answered ping; None before the first."""
+        """The round-trip time of the last answered ping, or None before the first pong."""
         self._options = options
         self.local = local
         self._expected_node = expected_node
         self._decoder = FrameDecoder(HANDSHAKE_FRAME_SIZE_BYTES_MAX)
         self._encoder = FrameEncoder()
-        # Bounded while the peer does not read: a hello, a goodbye, and pings for one idle timeout. Answers to the peer
-        # are kept as one value of each kind instead, so that no amount of input makes a list of output.
+        # This list stays bounded even if the peer does not read: a hello, a goodbye, and the pings of one idle timeout.
+        # Pongs and credit are kept as single pending values instead, so a peer's input cannot make it grow.
         self._protocol_frames: list[bytes] = []
         self._pong_token: int | None = None
         self._credit_due = [0, 0, 0, 0]
@@ -121,7 +121,7 @@ class LinkSession:
             SendQueue(channel, limits.get(channel, options.queue_size_bytes_max)) for channel in Channel
         )
         self._windows = tuple(ReceiveWindow(channel, options.window_size_bytes) for channel in Channel)
-        self._untaken = [0, 0, 0, 0]  # cost of messages among the events, by channel
+        self._untaken = [0, 0, 0, 0]  # by channel, the cost of the messages in `_events`
         self._held: dict[Channel, list[list[bytes]]] = {}  # bounded by the windows
         self._held_cost = [0, 0, 0, 0]
         self.heard_ns = now_ns
@@ -134,10 +134,10 @@ class LinkSession:
         if dials:
             self._say_hello()
 
-    # --- the five verbs
+    # --- inputs, timers and outputs
 
     def receive(self, data: bytes, *, now_ns: int) -> None:
-        """Take bytes from the peer. Never raises for their content; O(len(data))."""
+        """Processes bytes from the peer in O(len(data)). Invalid input closes the session and never raises."""
         if self.state is State.CLOSED:
             return
         self.heard_ns = now_ns
@@ -184,7 +184,8 @@ class LinkSession:
     def take_outgoing(self) -> bytes:
         """Bytes to write: protocol frames, then at most one frame of each channel, lower first.
 
-        At most 4 batches or large messages, so call it again until it is empty, and not while the transport is full.
+        One call returns at most 4 batches or large messages. Call it repeatedly until it returns nothing, but not while
+        the transport's buffer is full.
         """
         if not (self._protocol_frames or self._messages_due or self._answers_due):
             return b""
@@ -205,7 +206,7 @@ class LinkSession:
         return data
 
     def take_events(self) -> list[Event]:
-        """The events since the last call, in order. To take messages grants the peer new credit."""
+        """Returns and clears the pending events. Taking received messages grants the peer new credit."""
         if not self._events:
             return []
         events, self._events = self._events, []
@@ -229,7 +230,7 @@ class LinkSession:
         return bool(self._events)
 
     def status(self, peer: str, start_id: bytes) -> LinkStatus:
-        """The link for `status`, while it is up."""
+        """Returns the status of an established link."""
         queued = tuple(self.queued_bytes(channel) for channel in Channel)
         return LinkStatus(peer, start_id, self.dials, self.round_trip_ns, self.heard_ns, queued)
 
@@ -262,26 +263,26 @@ class LinkSession:
         return self._queues[channel].size_bytes
 
     def hold(self, channel: Channel) -> None:
-        """Keep messages of a channel from the events, and so stop its sender when the window is full."""
+        """Withholds a channel's received messages from the events. The sender stops once its window is used up."""
         self._held.setdefault(channel, [])
 
     def release(self, channel: Channel) -> None:
-        """Undo `hold`: the held messages are among the next events."""
+        """Undoes `hold`. The withheld messages are returned with the next events."""
         for payloads in self._held.pop(channel, ()):
             self._events.append(MessagesReceived(channel, payloads))
         self._untaken[channel] += self._held_cost[channel]
         self._held_cost[channel] = 0
 
     def admit(self, *, now_ns: int, local: LinkIdentity | None = None) -> None:
-        """Acceptor: take the peer of `HelloReceived`. The session is up at once.
+        """Admits the peer after `HelloReceived`, which establishes the session. Only the acceptor calls this.
+
+        Does nothing if the session is closed, because the peer may end it before the decision.
 
         Args:
-            local: our own identity, if its capabilities have changed since the connection came.
-
-        Does nothing when the session is closed: a peer may end it before its hello is judged.
+            local: our own identity, if its capabilities have changed since the connection was accepted.
 
         Raises:
-            LocalProtocolError: no hello is waiting for an answer. Nothing changed.
+            LocalProtocolError: no hello is waiting for a response. Nothing changed.
         """
         if self.is_closed:
             return
@@ -306,20 +307,20 @@ class LinkSession:
             self._end(reason, detail, says_goodbye=True)
 
     def lost(self, detail: str) -> None:
-        """The transport ended. Does nothing when closed."""
+        """Reports that the transport ended. Does nothing if the session is closed."""
         if self.state is not State.CLOSED:
             self._end(CloseReason.LOST, detail, by_peer=True)
 
     def refuse(self, detail: str) -> None:
-        """The peer is not who it has to be: end without a word to it. Does nothing when closed."""
+        """Closes without a goodbye, because the peer failed authentication. Does nothing if already closed."""
         if self.state is not State.CLOSED:
             self._end(CloseReason.IDENTITY_UNPROVEN, detail)
 
-    # --- inside
+    # --- internals
 
     def _receive_frame(self, frame: Frame, now_ns: int) -> None:
         if type(frame) is Messages:
-            if self.state is not State.UP:  # the table again, without its price on the busiest path
+            if self.state is not State.UP:  # skips the transition table on the hot path
                 self._expect(Signal.TRAFFIC, "messages")
             channel = frame.channel
             cost = self._windows[channel].receive(frame.payloads)
@@ -366,11 +367,11 @@ class LinkSession:
     def _receive_goodbye(self, reason: str, detail: str) -> None:
         try:
             known = CloseReason(reason)
-        except ValueError:  # a reason of a later version
+        except ValueError:  # a reason that a later version added
             known = CloseReason.GOODBYE
         text = f"peer said goodbye: {bounded(reason)}"
-        # The detail is the one text of a peer that an operator needs in full: it names the setting that differs.
-        # `ascii` escapes it; the frame bounds it to 1 KiB.
+        # The detail is not truncated, because it tells the operator which setting differs. `ascii` escapes it, and the
+        # frame size limits it to 1 KiB.
         text += f" {detail!a}" if detail else ""
         self._end(known, text, signal=Signal.GOODBYE, by_peer=True)
 
@@ -430,7 +431,7 @@ class LinkSession:
                     out += self._encoder.large(queue.channel, payloads[0])
                 else:
                     out += self._encoder.batch(queue.channel, payloads)
-                if queue.size_bytes:  # without credit it costs one look, and new credit says so again
+                if queue.size_bytes:  # without credit, the next call clears this flag until credit arrives
                     self._messages_due = True
         return frames
 
@@ -451,7 +452,7 @@ class LinkSession:
         self._decoder.clear()
         for queue in self._queues:
             queue.clear()
-        # Messages that came before the end are delivered, held ones too: nothing follows `Closed`.
+        # Deliver the withheld messages now, because `Closed` must be the last event.
         for channel in list(self._held):
             self.release(channel)
         self._events.append(Closed(reason, detail, was_up, by_peer))

@@ -37,7 +37,7 @@ class State(enum.Enum):
     """The state of a session."""
 
     GREETING = "greeting"  # hello sent (dialler) or awaited (acceptor)
-    ADMITTING = "admitting"  # acceptor only: the hello is good, the owner has not decided
+    ADMITTING = "admitting"  # acceptor only: the hello is valid, and the owner has not decided yet
     UP = "up"
     DRAINING = "draining"  # our side says goodbye when its queues are empty
     CLOSED = "closed"
@@ -76,12 +76,12 @@ TRANSITIONS: Final[dict[tuple[State, Signal], State]] = {
     (State.DRAINING, Signal.GOODBYE): State.CLOSED,
     (State.DRAINING, Signal.FAULT): State.CLOSED,
 }
-"""Every permitted move. A frame whose signal is not here is a violation; a command is our caller's mistake."""
+"""All permitted transitions. Any other signal is a protocol violation by the peer, or a mistake by our caller."""
 
 
 @dataclass(frozen=True, slots=True)
 class HelloReceived:
-    """Acceptor only: a good hello came. Answer with `admit`, or with `close` to refuse."""
+    """The acceptor received a valid hello. The owner must call `admit`, or `close` to refuse."""
 
     peer: LinkIdentity
 
@@ -106,8 +106,8 @@ class Closed:
     """Last event of every session.
 
     Attributes:
-        reason: why; from a closed set.
-        detail: the rule that was broken, with the value that came; safe to log.
+        reason: why the session ended.
+        detail: the rule that was broken, with the received value. It is safe to log.
         was_up: whether `Established` came before.
         by_peer: whether the peer ended it.
     """
@@ -123,7 +123,7 @@ Event = HelloReceived | Established | MessagesReceived | Closed
 
 @dataclass(frozen=True, slots=True)
 class LinkStatus:
-    """One established link, for status output; `heard_ns` as of its session."""
+    """The status of one established link. `heard_ns` is when it last received data."""
 
     peer: str
     start_id: bytes

@@ -23,31 +23,30 @@ from crdtmesh.links.states import Closed, Established, HelloReceived, MessagesRe
 if TYPE_CHECKING:
     from crdtmesh.links.tls import TlsChannel
 
-# Two batches: enough to keep the kernel busy while the next ones are made, little enough that a control message
-# waits behind a quarter of a megabyte at most.
+# Two batches keep the kernel busy while the next are built, and delay a control message by at most 256 KiB.
 _WRITE_BUFFER_BYTES_MAX: Final = 2 * BATCH_SIZE_BYTES_MAX
 
-# A message of many megabytes should not stop the loop for long, nor should a closing transport linger forever.
+# How long a closing transport may take to flush its buffer before it is aborted.
 _FLUSH_ON_CLOSE_S: Final = 1.0
 
 
 class ConnectionOwner(Protocol):
-    """The owner of connections, which decides about them: the link manager."""
+    """The callbacks through which a connection reports to its owner, the link manager."""
 
     def opened(self, connection: Connection) -> None:
-        """The transport is there; nothing was received yet."""
+        """Called when the transport is connected, before anything is received."""
 
     def secured(self, connection: Connection) -> None:
         """Called when TLS is up, before any session byte is read. An unauthenticated peer is refused here."""
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
-        """A good hello came on an accepted connection: admit, close, or wait."""
+        """Called for a valid hello on an accepted connection. The owner admits it, closes it, or decides later."""
 
     def established(self, connection: Connection, peer: LinkIdentity) -> None:
-        """The session is up."""
+        """Called when the session is established."""
 
     def messages_received(self, connection: Connection, channel: Channel, payloads: list[bytes]) -> None:
-        """Messages came, in order."""
+        """Called with the received messages of one channel, in order."""
 
     def closed(self, connection: Connection, closed: Closed) -> None:
         """The session ended; nothing more is received or sent."""
@@ -71,10 +70,10 @@ class Connection(asyncio.Protocol):
         """Wrap a session.
 
         Args:
-            session: a fresh one.
+            session: a newly created session.
             owner: gets the callbacks.
-            peer_name: of the node that is dialled; None for an accepted connection, until its hello is good.
-            channel: encrypts; None for plain TCP.
+            peer_name: name of the dialled node. For an accepted connection it is None until a valid hello arrives.
+            channel: the TLS channel, or None for plain TCP.
         """
         self.session = session
         self.channel = channel
@@ -95,7 +94,7 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the handshake."""
-        # uvloop's transports are no subclasses of asyncio's.
+        # uvloop's transports are not subclasses of asyncio's.
         self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES_MAX)
         address = transport.get_extra_info("peername")
@@ -106,7 +105,7 @@ class Connection(asyncio.Protocol):
         self.pump()
 
     def data_received(self, data: bytes) -> None:
-        """Hand bytes to the session and answer."""
+        """Passes received bytes to the session, and sends any responses."""
         if self.channel is not None:
             data = self._opened(self.channel, data)
         if data:
@@ -160,7 +159,7 @@ class Connection(asyncio.Protocol):
     def pump(self) -> None:
         """Deliver events, write bytes that are due, set the timer. To be called after each command to the session."""
         if self._is_pumping:
-            return  # the owner gave a command from within a callback: the loop below goes on
+            return  # re-entered from a callback; the outer loop handles the new events
         self._is_pumping = True
         try:
             while events := self.session.take_events():
@@ -171,14 +170,14 @@ class Connection(asyncio.Protocol):
         self._flush()
 
     def abort(self) -> None:
-        """Cut the connection without a word."""
+        """Closes the connection immediately, without a goodbye."""
         if self._transport is not None:
             self._transport.abort()
 
-    # --- inside
+    # --- internals
 
     def _opened(self, channel: TlsChannel, data: bytes) -> bytes:
-        """The plain bytes in encrypted ones."""
+        """Decrypts received bytes. A TLS failure closes the session."""
         if self.session.is_closed:
             return b""
         was_up = channel.is_up
@@ -201,7 +200,7 @@ class Connection(asyncio.Protocol):
                 self._set_timer()
                 self._owner.established(self, peer)
             case Closed():
-                # The owner first: it has to dial again, also if closing this transport fails.
+                # Notify the owner first, so that it redials even if closing the transport fails.
                 self._owner.closed(self, event)
                 self._shut()
 
@@ -211,8 +210,8 @@ class Connection(asyncio.Protocol):
         if transport is not None and not self._is_cut and not transport.is_closing():
             self._write(transport)
         if self._timer is None or self.session.state is not State.UP:
-            self._set_timer()  # else it is armed, and can only be early
-        # Draining ends inside `take_outgoing`, and that is an event as well.
+            self._set_timer()  # otherwise the armed timer can only be too early, which is harmless
+        # `take_outgoing` emits `Closed` when draining finishes.
         if self.session.has_events and not self._is_pumping:
             self.pump()
 
@@ -222,7 +221,7 @@ class Connection(asyncio.Protocol):
             while not self._is_paused and (data := self.session.take_outgoing()):
                 transport.write(data)
             return
-        if data := channel.take_outgoing():  # of the handshake, or a change of keys that the peer asked for
+        if data := channel.take_outgoing():  # TLS handshake data, or a key update that the peer requested
             transport.write(data)
         while channel.is_up and not self._is_paused and (data := self.session.take_outgoing()):
             channel.seal(data)
@@ -244,15 +243,15 @@ class Connection(asyncio.Protocol):
                 self.channel.seal(goodbye)
                 goodbye = self.channel.take_outgoing()
             elif self.channel is not None:
-                goodbye = b""  # not a word in the clear, nor an alert that says why
+                goodbye = b""  # never send plaintext, or a TLS alert that reveals the reason
             transport.write(goodbye)
         transport.close()
-        # A peer that reads nothing would keep the transport, and our descriptor, forever.
+        # Abort later, because a peer that does not read would keep the socket open forever.
         self._loop.call_later(_FLUSH_ON_CLOSE_S, transport.abort)
 
     def _set_timer(self) -> None:
-        # Deadlines mostly move later, so the timer is left alone then and looks again when it fires: one timer per
-        # keep-alive interval instead of one per packet.
+        # Deadlines usually move later. The timer is then left as it is and re-armed when it fires, which costs one
+        # timer per keep-alive interval instead of one per packet.
         deadline_ns = self.session.next_deadline_ns()
         if deadline_ns is None:
             return
@@ -267,8 +266,8 @@ class Connection(asyncio.Protocol):
 
     def _timer_fired(self) -> None:
         self._timer = None
-        # One turn later: after a stall of this process the peer's bytes lie unread in the socket, and they are read
-        # before the idle timeout is judged.
+        # Wait one loop iteration. After this process stalled, the peer's bytes may be unread in the socket, and they
+        # must be read before the idle timeout is checked.
         self._loop.call_soon(self._tick)
 
     def _tick(self) -> None:

@@ -25,7 +25,7 @@ from crdtmesh.links.options import LinkIdentity
 # One record holds at most 16 KiB.
 _READ_SIZE_BYTES: Final = 16 * 1024
 
-# X509_V_ERR_CERT_NOT_YET_VALID and _HAS_EXPIRED. Small machines without a battery start in the past.
+# X509_V_ERR_CERT_NOT_YET_VALID and _HAS_EXPIRED. Machines without a clock battery often boot with a past date.
 _OUT_OF_DATE: Final = (9, 10)
 
 
@@ -44,14 +44,14 @@ class TlsChannel:
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=not dials)
         self.is_up = False
-        """Whether the handshake is over, and the peer's certificate signed by an authority of this cluster."""
+        """Whether the handshake is complete, which proves that a trusted authority signed the peer's certificate."""
         self._handshake()
 
     def receive(self, data: bytes) -> bytes:
-        """Takes encrypted bytes from the peer; returns the plain ones, none while the handshake goes on.
+        """Decrypts bytes from the peer. Returns the plaintext, which is empty during the handshake.
 
         Raises:
-            TlsFailed: with the reason; nothing of it is for the peer.
+            TlsFailed: the handshake or decryption failed. The reason must not be sent to the peer.
         """
         self._incoming.write(data)
         if not self.is_up:
@@ -61,7 +61,7 @@ class TlsChannel:
         tls, incoming = self._tls, self._incoming
         parts = []
         try:
-            # Without bytes left, another read would raise, which costs as much as a record.
+            # Check for pending bytes first, because a read that raises costs as much as decrypting a record.
             while incoming.pending or tls.pending():
                 part = tls.read(_READ_SIZE_BYTES)
                 if not part:
@@ -74,7 +74,7 @@ class TlsChannel:
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def seal(self, data: bytes) -> None:
-        """Queues bytes for the peer; only when the channel is up."""
+        """Encrypts bytes and queues them for `take_outgoing`. The handshake must be complete."""
         self._tls.write(data)
 
     def take_outgoing(self) -> bytes:
@@ -83,7 +83,7 @@ class TlsChannel:
 
     @property
     def peer(self) -> Name | None:
-        """The name in the peer's certificate; None when it has none of our form."""
+        """The name in the peer's certificate, or None if it has no name in our SPIFFE format."""
         return name_in(self._tls.getpeercert())
 
     def _handshake(self) -> None:
@@ -118,10 +118,10 @@ class TlsLinks:
         self._contexts = self._load()
 
     def reload(self) -> None:
-        """Reads the files again, for new connections; those that are up stay.
+        """Reloads the certificate files for new connections. Existing connections are not affected.
 
         Raises:
-            IdentityError: as at the start; the old ones stay in use.
+            IdentityError: as for the constructor. The previous certificates stay in use.
         """
         self._contexts = self._load()
 
@@ -130,7 +130,7 @@ class TlsLinks:
         return TlsChannel(self._contexts[dials], dials=dials)
 
     def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
-        """Why the other end of a channel is no node of this cluster, or not the one that was dialled."""
+        """Returns why a channel's peer is not a node of this cluster or not the dialled node, or None if it is."""
         peer = channel.peer if channel is not None else None
         if peer is None:
             return "certificate with one name spiffe://CLUSTER/node/NAME expected, got none"
@@ -139,7 +139,7 @@ class TlsLinks:
         return None if dialled in (None, peer.name) else _another(dialled, peer)
 
     def refusal(self, peer: LinkIdentity, channel: TlsChannel | None) -> str | None:
-        """Why the channel does not prove that its other end is `peer`; None when it does."""
+        """Returns why the channel does not authenticate its other end as `peer`, or None if it does."""
         proven = channel.peer if channel is not None else None
         is_proven = proven == Name(self._name.cluster, "node", peer.node)
         return None if is_proven else _another(peer.node, proven)
@@ -162,13 +162,13 @@ class TlsLinks:
                     f"certificates can't be used ({reason}); looked at {authority}, {certificate}"
                     + (f", {key}" if key is not None else "")
                 ) from None
-        # A resumed session would be taken at the word of an earlier verification.
+        # Disable session resumption, because it would skip certificate verification.
         accepting.num_tickets = 0
         self._check_own(accepting, dialling)
         return accepting, dialling
 
     def _check_own(self, accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> None:
-        """Shakes hands with itself: a certificate that we could not verify, no peer can."""
+        """Runs a TLS handshake with itself, to detect a certificate that peers would reject."""
         try:
             server, client = TlsChannel(accepting, dials=False), TlsChannel(dialling, dials=True)
             for _ in range(3):

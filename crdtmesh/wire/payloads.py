@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
 NO_TYPE_URL: Final = ""
-"""The type URL of a call or an answer without payload."""
+"""The type URL of a call or reply without a payload."""
 
 JSON_TYPE_URL: Final = "type.googleapis.com/spawn.JSONType"
 """The type URL that is written for JSON. Any URL with the name `JSONType` is read, because SDKs use three packages."""
@@ -212,7 +212,7 @@ def _refuse_constant(name: str) -> Any:
 
 
 def _parts_of(value: Any) -> Any:
-    """Returns what stands for a value that JSON lacks, such as the fields of a dataclass. It is encoded next."""
+    """Converts a non-JSON value to a substitute that is encoded instead, such as the fields of a dataclass."""
     kind: Any = type(value)
     if isinstance(value, enum.Enum):
         return value.value
@@ -353,10 +353,10 @@ def _decode_message(type_url: str, payload: bytes) -> Message:
 
 @functools.cache  # caches only loaded classes; a missing name is looked up again
 def _class_of(name: str) -> type[Message]:
-    """The class of a message.
+    """Returns the protobuf class with this full name.
 
     Raises:
-        KeyError: none is loaded.
+        KeyError: no such class is loaded.
     """
     # Importing these modules registers the well-known types.
     from google.protobuf import (  # noqa: F401
