@@ -7,7 +7,7 @@ USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
 .PHONY: install help trial demo setup test test-all lint proto reference docs constraints wheel wheels \
-	test-random test-deep test-nightly fuzz e2e bench clean
+	test-random test-deep test-nightly fuzz e2e figures clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
@@ -84,7 +84,7 @@ wheels: setup  ## build a wheel for each supported Python on this machine
 clean:  ## remove .venv, caches and build output
 	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist build
 
-##@ Long runs (BUDGET=SECONDS limits a run; test-deep, test-nightly and e2e resume where they stopped)
+##@ Long runs (BUDGET=SECONDS limits a run; test-deep, test-nightly, e2e and figures resume where they stopped)
 
 test-random: setup  ## the property tests with new random examples
 	TESTS_HYPOTHESIS_PROFILE=random $(BIN)/python -m pytest -q -n auto --dist worksteal tests/property
@@ -106,6 +106,6 @@ test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hour
 fuzz: setup  ## a minute for each parser, with new inputs saved in tests/fuzz/corpus; TARGET=replication
 	$(BIN)/python -m tests.fuzz --keep $(if $(TARGET),--target $(TARGET)) $(if $(BUDGET),--seconds $(BUDGET)) $(if $(SEED),--seed $(SEED))
 
-bench: setup  ## all benchmarks, as JSON lines
-	$(BIN)/python -m pip install --quiet --editable '.[bench]'
-	$(BIN)/python -m benchmarks all --json
+figures: setup  ## measure the headline benchmarks into docs/measurements.md and the README, 12 minutes; ARGS=--help
+	$(BIN)/python -m pip install --quiet --constraint constraints.txt --editable '.[bench]'
+	$(BIN)/python -m benchmarks.figures $(ARGS)

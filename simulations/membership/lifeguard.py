@@ -16,8 +16,7 @@ acks and refutations before it doubts anybody.
 
 The default points are a small part of the paper's grid, since each run takes half a minute: 16 members that stop for
 16.4 s. Stops have to be longer than the shortest suspicion time (10.5 s for 128 members), or intervals so short that
-members hardly run at all; benchmarks/measured.csv has more points. Every variant sees the same members
-stop at the same times.
+members hardly run at all. Every variant sees the same members stop at the same times.
 
 Source: Lifeguard (arXiv:1707.00788), the interval experiment; alpha = 5 and beta = 6 are its choice.
 """

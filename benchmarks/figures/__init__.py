@@ -1,0 +1,4 @@
+"""`make figures`: measures the headline benchmarks, and writes them into `docs/measurements.md` and the README.
+
+`plan` lists what is run, `peers` finds the other systems, `results` stores the raw results, and `pages` renders them.
+"""

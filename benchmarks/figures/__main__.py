@@ -1,0 +1,137 @@
+"""Measures the headline benchmarks, and writes the figures into docs/measurements.md and the README.
+
+Each result is saved at once. A step that was already measured on the same code and machine is not run again, so an
+interrupted run resumes. The exit status is 1 if a step failed or lacked a peer; the pages then have the other figures.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, TextIO
+
+from benchmarks.compiled import LAUNCHER
+from benchmarks.figures import pages, results
+from benchmarks.figures.peers import Missing
+from benchmarks.figures.plan import COMPILED, STEPS, Step
+from benchmarks.harness import Options, progress
+from benchmarks.processes import ROOT
+
+RESULTS: Final = Path("benchmarks/figures/results.jsonl")
+WORK: Final = ROOT / "build" / "figures"
+LOG: Final = WORK / "log"
+
+
+class StepFailed(Exception):
+    """A benchmark failed, or did not report all of its cases."""
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Runs the command line, and returns the exit status."""
+    parser = _parser()
+    given = parser.parse_args(arguments)
+    names = [step.name for step in STEPS]
+    if unknown := set(given.steps) - set(names):
+        parser.error(f"no step {min(unknown)!r}; the steps are {', '.join(names)}")
+    root = _quick_copy() if given.quick else ROOT
+    try:
+        problems = [] if given.render else _measure(given, root / RESULTS)
+    except KeyboardInterrupt:
+        progress("interrupted; the same command resumes")
+        return 130
+    for page in pages.write(root, results.load(root / RESULTS)):
+        progress(f"wrote {page.relative_to(ROOT)}")
+    for problem in problems:
+        progress(f"not measured: {problem}")
+    return 1 if problems else 0
+
+
+def _quick_copy() -> Path:
+    """Copies the pages to where a quick run may write its meaningless figures."""
+    root = WORK / "quick"
+    for path in (*pages.PAGES, RESULTS):
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+    for path in pages.PAGES:
+        shutil.copy(ROOT / path, root / path)
+    return root
+
+
+def _measure(given: argparse.Namespace, path: Path) -> list[str]:
+    """Runs the steps that are due, and returns the reasons why some have no result."""
+    commit, machine = results.commit(), results.machine(given.scratch)
+    done = {(run.step, run.cores) for run in results.load(path) if (run.commit, run.machine) == (commit, machine)}
+    if given.steps or given.again or commit.endswith(results.MODIFIED):
+        done.clear()
+    problems: list[str] = []
+    due: list[tuple[Step, str, dict[str, str]]] = []
+    for step in STEPS:
+        kinds = [cores for cores in step.cores if (step.name, cores) not in done and given.cores in (None, cores)]
+        if kinds and (not given.steps or step.name in given.steps):
+            try:
+                due += [(step, cores, {peer.name: peer.version() for peer in step.needs}) for cores in kinds]
+            except Missing as missing:
+                problems.append(f"{step.name}: {missing}")
+                progress(f"skipping {problems[-1]}")
+    if any(cores == COMPILED for _, cores, _ in due) and subprocess.call([sys.executable, LAUNCHER, "-c", ""]):
+        return [*problems, "the cores cannot be compiled; install a C compiler, or pass --cores plain"]
+    progress(f"commit {commit}: {len(due)} runs to do, with details in {LOG.relative_to(ROOT)}")
+    WORK.mkdir(parents=True, exist_ok=True)
+    began_s = time.monotonic()
+    with LOG.open("w", encoding="utf-8") as log:
+        for number, (step, cores, versions) in enumerate(due, 1):
+            step_began_s = time.monotonic()
+            progress(f"[{number}/{len(due)}, {_clock(step_began_s - began_s)}] {step.name}, {cores} cores")
+            try:
+                lines = _run(step, cores, given, log)
+            except StepFailed as failure:
+                problems.append(f"{step.name}, {cores} cores: {failure}; see {LOG.relative_to(ROOT)}")
+                progress(f"failed: {problems[-1]}")
+                continue
+            took_s = round(time.monotonic() - step_began_s, 1)
+            results.store(path, results.Run(step.name, cores, commit, machine, versions, took_s, lines))
+    progress(f"measured in {_clock(time.monotonic() - began_s)}")
+    return problems
+
+
+def _run(step: Step, cores: str, given: argparse.Namespace, log: TextIO) -> list[results.Fields]:
+    arguments = [*step.arguments(is_quick=given.quick), f"--scratch={given.scratch}"]
+    command = [sys.executable, "-m", "benchmarks", *arguments, *([] if cores == COMPILED else ["--plain"])]
+    # Unlike `subprocess.run`, this does not kill the benchmark at Ctrl-C, so it can stop its servers.
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=log, text=True) as process:
+        try:
+            output, _ = process.communicate()
+        finally:
+            process.wait()
+    if process.returncode:
+        raise StepFailed(f"the benchmark ended with status {process.returncode}")
+    lines: list[results.Fields] = [json.loads(line) for line in output.splitlines()]
+    if absent := set(step.cases) - {line["case"] for line in lines}:
+        raise StepFailed(f"no result for {', '.join(sorted(absent))}")
+    if any(line["compiled"] != (cores == COMPILED) for line in lines):
+        raise StepFailed("the other kind of cores was imported; run make setup, and unset PYTHONPATH")
+    return lines
+
+
+def _clock(seconds: float) -> str:
+    return f"{int(seconds) // 60}:{int(seconds) % 60:02}"
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.figures", description=__doc__)
+    parser.add_argument("steps", nargs="*", help=f"repeat only these steps: {', '.join(step.name for step in STEPS)}")
+    parser.add_argument("--again", action="store_true", help="repeat all steps")
+    parser.add_argument("--render", action="store_true", help="only write the pages from the saved results")
+    parser.add_argument("--cores", choices=("compiled", "plain"), help="measure only this kind of cores")
+    parser.add_argument("--quick", action="store_true", help="check that it works, and write to build/figures/quick")
+    parser.add_argument("--scratch", type=Path, default=Options().scratch_parent, help="where data directories go")
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,57 @@
+"""The benchmarks that `make figures` runs, in order. Together they have to stay within 12 minutes on two cores."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from benchmarks.figures import peers
+
+COMPILED: Final = "compiled"
+PLAIN: Final = "plain"
+KEYS: Final = 200_000
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One run of `python -m benchmarks`.
+
+    Attributes:
+        name: identifies the step on the command line and in the results.
+        bench: the benchmark.
+        cases: the cases of that benchmark.
+        needs: what must be installed.
+        cores: the kinds of cores that are measured.
+        pairs: counted rounds.
+        seconds: the length of a sample.
+    """
+
+    name: str
+    bench: str
+    cases: tuple[str, ...]
+    needs: tuple[peers.Peer, ...] = ()
+    cores: tuple[str, ...] = (COMPILED, PLAIN)
+    pairs: int = 3
+    seconds: float = 0.6
+
+    def arguments(self, *, is_quick: bool) -> list[str]:
+        """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
+        pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, KEYS)
+        cases = [f"--case={case}" for case in self.cases]
+        return [self.bench, *cases, f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}", "--json"]
+
+
+_ONCE: Final = (COMPILED,)
+
+STEPS: Final = (
+    Step("counters", "other_systems", ("redis_state", "redis_local", "redis_majority"), peers.REDIS),
+    Step("dramatiq", "other_systems", ("dramatiq_jobs",), peers.DRAMATIQ),
+    Step("arq", "other_systems", ("arq_jobs", "arq_jobs_replicated"), peers.ARQ),
+    Step("messages", "other_systems", ("nats_messages",), peers.NATS),
+    Step("ttl", "states", ("ttl",)),
+    Step("sdks", "sdks", ("go", "typescript"), (*peers.GO, *peers.NODE)),
+    Step("convergence", "convergence", ("three",), cores=_ONCE),
+    Step("redis_outage", "other_systems", ("redis_outage",), peers.REDIS, _ONCE, pairs=1),
+    Step("nats_outage", "other_systems", ("nats_outage",), peers.NATS, _ONCE, pairs=1),
+    Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), cores=_ONCE, pairs=1),
+)
