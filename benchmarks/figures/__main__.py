@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -39,6 +40,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     names = [step.name for step in STEPS]
     if unknown := set(given.steps) - set(names):
         parser.error(f"no step {min(unknown)!r}; the steps are {', '.join(names)}")
+    # Each sample starts a client, which would otherwise compile all of its modules again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     root = _quick_copy() if given.quick else ROOT
     try:
         problems = [] if given.render else _measure(given, root / RESULTS)
