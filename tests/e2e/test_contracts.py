@@ -45,6 +45,7 @@ service Greeter {
   }
 }
 service Guest {
+  rpc Wave(Greeting) returns (Greeting) { option (google.api.http) = { get: "/v1/guests/{name}/wave" }; }
   rpc Hello(Greeting) returns (Greeting) { option (google.api.http) = { post: "/v1/guests" body: "*" }; }
 }
 service Nobody {
@@ -94,6 +95,8 @@ async def test_methods_of_users_files_call_their_actors(nodes: Nodes, tmp_path: 
         refused = await send(node.http, get("/v1/nobody"))
         assert (404, 5) == (refused.status, json.loads(refused.body)["code"])
         assert "not_applied" == refused.headers["crdtmesh-outcome"]
+        status, error = await ask(get("/v1/guests/Bob/wave"))  # no such action: UNIMPLEMENTED, as over gRPC
+        assert (501, 12) == (status, error["code"])
         status, error = await ask(get("/v1/hello/Ann?times=often"))
         assert (400, 3) == (status, error["code"])
         status, error = await ask(post("/v1/guests", b'{"name": "\\ud800"}', host))

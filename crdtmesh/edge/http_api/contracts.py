@@ -12,7 +12,7 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import Message
 
-from crdtmesh.edge.contracts.contract_call import Answer, ContractCall, HeadersTooLarge
+from crdtmesh.edge.contracts.contract_call import CALL_STATUS, Answer, ContractCall, HeadersTooLarge
 from crdtmesh.edge.contracts.services import Contracts
 from crdtmesh.edge.contracts.streams import each_of, until
 from crdtmesh.edge.contracts.transcoding import (
@@ -25,7 +25,7 @@ from crdtmesh.edge.contracts.transcoding import (
     Unreadable,
 )
 from crdtmesh.edge.contracts.web_protocols import timeout_ms
-from crdtmesh.edge.grpc_api.errors import STATUS, trailers
+from crdtmesh.edge.grpc_api.errors import trailers
 from crdtmesh.edge.http_api.request import Fields, Reply, Request, parse_accepted
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
@@ -133,7 +133,7 @@ def trailing(call: ContractCall) -> Fields:
 
 def _failed(failure: CallFailure, transcoding: Transcoding | None = None, call: ContractCall | None = None) -> Reply:
     """Returns the response for a failed call. Headers have its outcome, as trailers do in gRPC."""
-    status = STATUS[failure.code]
+    status = CALL_STATUS[failure.code]
     said: Fields = ()
     document: dict[str, Any] = {}
     if call is not None and transcoding is not None:
@@ -207,7 +207,7 @@ async def _pieces(
             except Unreadable as error:
                 failure = _unreadable(error)
             if failure is not None:
-                number, _ = call.code(STATUS[failure.code]).value
+                number, _ = call.code(CALL_STATUS[failure.code]).value
                 told = {"code": number, "message": failure.message, "outcome": failure.outcome.name.lower()}
                 told |= _details(transcoding, call)
                 text = json.dumps(told if form == _EVENTS else {"error": told}).encode()
