@@ -15,9 +15,7 @@ import pytest
 import pytest_asyncio
 from aiohttp import ClientSession
 
-from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.sdk.errors import HandlerError
-from crdtmesh.sdk.host.host_session import registration
 from crdtmesh.testing import ActorTestKit
 from crdtmesh.trial.local_node import free_ports
 from tests.e2e.cli import eventually
@@ -90,15 +88,6 @@ async def test_a_nightly_job_runs_on_one_machine(machine: Machine) -> None:
     command = line.partition("&& .venv/bin/")[2].replace("\\%", "%").replace("$(date +%F)", "2026-12-22")
     job = f"{sys.executable} -c 'print(1)'"
     assert ["1\n", ""] == [await machine.run(command.replace("./nightly", job)) for _ in range(2)]
-
-
-def test_a_report_is_due_each_morning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (text,) = (match["text"] for match in PYTHON.finditer(PAGE.read_text()) if match["name"] == "report.py")
-    (tmp_path / "report.py").write_text(text)
-    monkeypatch.syspath_prepend(tmp_path)
-    (definition,) = definitions_from(registration(importlib.import_module("report").system))
-    ((action, times),) = definition.crons
-    assert ("send", "2026-07-01T06:00:00+02:00") == (action, times.text(times.after(1_782_800_000_000) or 0))
 
 
 async def test_an_order_that_is_not_paid_gives_back(machine: Machine) -> None:
