@@ -115,7 +115,7 @@ def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:
             assert schedule is not None
             metadata = {TICK_METADATA: schedule.metadata[TICK_METADATA]}
             made = plain(schedule.actor, schedule.action, schedule.type_url, schedule.payload, metadata, None)
-            self._schedules.add(call.at_ms, made, wall_ms=self._kernel.wall_ms)
+            self._schedules.add(call.at_ms, made, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
         original(self, key, *written, done=done)
 
     original = CronSchedules.write

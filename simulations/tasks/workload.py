@@ -266,7 +266,8 @@ class TaskWork(Workload):
     def _owed(self) -> TaskHistory:
         for number in self._put_off:
             task = self.book.tasks[number]
-            if task.outcome is Outcome.OK and not task.runs:
+            # A delayed call may have had an attempt before the clocks were corrected. Then it waits for its time again.
+            if task.outcome is Outcome.OK and (task.delay_ms or not task.runs):
                 task.outcome = Outcome.UNKNOWN
         return self.book
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from heapq import heapify, heappop, heappush
 from typing import Final
 
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
@@ -48,7 +49,7 @@ class CallQueue:
         self._calls = calls
         self._ready: dict[Partition, _Ready] = {}
         self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
-        # For each due call: its partition, its due time, and its key in `by_action`.
+        # For each due call: its partition, its time in the heap, and its key in `by_action`.
         self._due: dict[EntryKey, tuple[Partition, int, tuple[ActorAddress, str]]] = {}
         self._taken: set[EntryKey] = set()
         self._woken: dict[Partition, None] = {}
@@ -58,14 +59,15 @@ class CallQueue:
         if call.key in self._due:
             return
         now_ms = self._kernel.agreed_ms
-        partition, due_ms = Partition(CallKind.CALL, call.actor), self._calls.due_ms(call.key, now_ms)
+        # This time only orders the calls. A clock that was far ahead must not leave a call last in line for long.
+        partition, order_ms = Partition(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
         action = declared_as(call.actor), call.action
-        # A call without a delay is stored as due in 1970, so that no clock holds it back.
-        self.by_action.setdefault(action, OrderedDict())[call.key] = call.asked_ms if due_ms > _DAY_MS else now_ms
+        waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms  # a time in 1970 means "at once"
+        self.by_action.setdefault(action, OrderedDict())[call.key] = waits_ms
         ready = self._ready.setdefault(partition, _Ready())
         ready.count += 1
-        heappush(ready.heap, (due_ms, call.key))
-        self._due[call.key] = partition, due_ms, action
+        heappush(ready.heap, (order_ms, call.key))
+        self._due[call.key] = partition, order_ms, action
         self._woken[partition] = None
 
     def remove(self, key: EntryKey) -> None:
@@ -116,15 +118,16 @@ class CallQueue:
             heappush(ready.heap, ready.foreign.pop())
         found: list[ScheduledCall] = []
         while ready.heap and len(found) < most:
-            due_ms, key = heappop(ready.heap)
+            order_ms, key = heappop(ready.heap)
             call = self._calls.find(key) if key in self._due and key not in self._taken else None
             if call is None:
                 continue
+            due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
             if due_ms > now_ms:  # a wrong clock made it due, and the voters' clock has since corrected that
                 self.remove(key)
                 self._calls.note(due_ms, key)
             elif only_own and not self._is_own(key):
-                ready.foreign.append((due_ms, key))
+                ready.foreign.append((order_ms, key))
             else:
                 self._taken.add(key)
                 found.append(call)

@@ -20,7 +20,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import ScheduledCall, time_of
+from crdtmesh.runtime.durable.task import ScheduledCall, due_time_of
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import cancelled_keys
 
@@ -43,7 +43,7 @@ class Cancellation:
     def far(self, system: str, call_id: str) -> list[ScheduledCall]:
         """Returns the calls with this id if none of them is nearly due; otherwise an empty list."""
         keys = self._index.named(system, call_id)
-        if any(time_of(key) <= self._kernel.agreed_ms + FAR_MS for key in keys):
+        if any(due_time_of(key) <= self._kernel.agreed_ms + FAR_MS for key in keys):
             return []
         return [call for call in map(self._calls.find, keys) if call is not None]
 

@@ -115,4 +115,5 @@ class Completions:
             metadata[FAILURE_METADATA] = reason_of(answer)
         type_url = NO_PAYLOAD if isinstance(answer, CallFailure) or answer == STATE_REPEATED else answer
         call = plain(task.caller, action, type_url, payload, metadata, task.actor)
-        self._calls.add(self._kernel.agreed_ms, call, wall_ms=self._kernel.wall_ms)
+        now_ms = self._kernel.agreed_ms
+        self._calls.add(now_ms, call, wall_ms=self._kernel.wall_ms, now_ms=now_ms)

@@ -21,15 +21,15 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
-from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, time_of
-from crdtmesh.runtime.state.durable_calls import about_in
+from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, due_time_of
+from crdtmesh.runtime.state.durable_calls import about_in, marked
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
 
 _TYPE: Final = "LWWRegister"
 
-# A call that is due within this time of being written counts as having no delay. The tolerance is needed because the
-# due time and the write time come from separate clock readings.
+# An older node's call that is due within this time of being written counts as having no delay. The tolerance is needed
+# because the due time and the write time come from separate clock readings.
 _AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
@@ -59,37 +59,44 @@ class ScheduledCalls:
         self._run = run
         self._last = 0
         self._again: list[tuple[int, EntryKey]] = []
-        self._due = [(time_of(key), key) for key in self.stored()]
+        self._due = [(due_time_of(key), key) for key in self.stored()]
         heapify(self._due)
 
     def stored(self) -> list[EntryKey]:
         """Returns the keys of all calls and jobs, without decoding them. Complexity: O(keys of the replica)."""
         return [*self._replica.keys(MESH_SYSTEM, PREFIX, _TYPE), *self._replica.kept_calls()]
 
-    def add(self, at_ms: int, call: PlainValue, *, wall_ms: int) -> tuple[EntryKey, EventRun | None]:
+    def add(self, at_ms: int, call: PlainValue, *, wall_ms: int, now_ms: int) -> tuple[EntryKey, EventRun | None]:
         """Stores a call in the system `_mesh`. Returns its key, and the event to acknowledge.
 
         Args:
             at_ms: the due time, in Unix milliseconds.
             call: the value that `durable_calls.plain` returns.
+            now_ms: the voters' clock.
 
         Raises:
             InvalidOperation: the call is larger than an entry may be; nothing was stored.
             ReplicationError: nothing was stored.
         """
         self._last += 1
-        key = EntryKey(MESH_SYSTEM, f"{PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{self._run}{self._last:x}", _TYPE)
+        name = marked(f"{self._run}{self._last:x}", at_ms, now_ms=now_ms)
+        key = EntryKey(MESH_SYSTEM, f"{PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
         result = self._replica.update(key, [Operation("set", (call,))], ticket=None, wall_ms=wall_ms)
         return key, result.event
 
-    def due_ms(self, key: EntryKey, now_ms: int) -> int:
-        """Returns a call's due time, or `now_ms` if the call has no delay but its writer's clock was far ahead."""
-        at_ms = time_of(key)
-        if at_ms > now_ms + DRIFT_MS_MAX:
+    def due_ms(self, key: EntryKey, now_ms: int, *, has_old_nodes: bool) -> int:
+        """Returns a call's due time, or 0 if the call has no delay.
+
+        Args:
+            has_old_nodes: the writer may be a node that sets no `NO_DELAY_MARK`. If its clock was far ahead, the time
+                of the write shows that the call has no delay.
+        """
+        at_ms = due_time_of(key)
+        if has_old_nodes and at_ms > now_ms + DRIFT_MS_MAX:
             view = self._replica.read(key)
             stamp = None if view is None else LWW_REGISTER.stamp(view.store)
-            if stamp is not None and at_ms <= stamp.physical_ms + _AT_ONCE_MS:
-                return now_ms
+            if stamp is not None and -DRIFT_MS_MAX <= at_ms - stamp.physical_ms <= _AT_ONCE_MS:
+                return 0
         return at_ms
 
     def note(self, at_ms: int, key: EntryKey) -> None:

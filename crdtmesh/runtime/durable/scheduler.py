@@ -251,7 +251,7 @@ class Scheduler:
             return
         if job_in(key) and not self.index.has_backlog:
             return
-        due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms)
+        due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms, has_old_nodes=not self._kernel.records_owners)
         self.schedules.note(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
             self._arm()
@@ -274,7 +274,7 @@ class Scheduler:
         try:
             about = CallDetails(by=extra.by) if self._kernel.keeps_work else NOTHING
             call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
-            self.schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms)
+            self.schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)

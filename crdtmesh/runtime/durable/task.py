@@ -11,7 +11,7 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NOTHING, CallDetails, CallKind, plain
+from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, plain
 
 PREFIX: Final = "schedule\x1f"
 """The key prefix of the calls that are stored in the system `_mesh`."""
@@ -112,8 +112,13 @@ class Source(Protocol):
         """Whether the task is still stored at this node."""
 
 
+def due_time_of(key: EntryKey) -> int:
+    """Returns from when a task may run, in Unix milliseconds; 0 if it was requested without a delay."""
+    return 0 if key.key.endswith(NO_DELAY_MARK) else time_of(key)
+
+
 def time_of(key: EntryKey) -> int:
-    """Returns the due time in a task's key, in Unix milliseconds."""
+    """Returns the time in a task's key, in Unix milliseconds."""
     name = key.key.partition(CALLS_MARK)[2] or key.key.removeprefix(PREFIX)
     try:
         return int(name[:16], 16)

@@ -41,6 +41,17 @@ _CALL_BYTES = 8
 
 DELAY_MS_MAX: Final = 100 * 366 * 24 * 3_600_000
 
+NO_DELAY_MARK: Final = "\x1fnow"
+"""Ends the key of a call that was requested without a delay.
+
+Such a call is due whatever any clock shows. The time in its key only orders it, because the clock that gave that time
+may have been ahead. Older nodes take the mark as part of the call's name.
+"""
+
+# The SDKs request "no delay" as a delay of 1 ms. The node turns that into a time shortly before it stores the call.
+_NO_DELAY_MS: Final = 1
+_STORED_WITHIN_MS: Final = 1_000
+
 CANCEL_COMMAND: Final = "\x1fcancel"
 """The action of a special outbox call that cancels other durable calls. Its payload lists their keys."""
 
@@ -87,7 +98,7 @@ class DurableCall(NamedTuple):
 
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
-        name: its operation id.
+        name: its operation id, and `NO_DELAY_MARK` if it has no delay.
         call: the stored form, from `plain`. For a message, the key of its block and its element in that block.
     """
 
@@ -111,6 +122,11 @@ class DurableCall(NamedTuple):
 def place_of(at_ms: int, name: str) -> str:
     """Returns the name of a call's companion entry: its due time, then its operation id."""
     return f"{at_ms:016x}\x1f{name}"
+
+
+def marked(name: str, at_ms: int, *, now_ms: int) -> str:
+    """Returns the name under which a new call is stored: with `NO_DELAY_MARK` if it is due just now."""
+    return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
 
 
 def parts_beside(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:

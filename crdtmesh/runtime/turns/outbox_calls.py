@@ -34,6 +34,7 @@ from crdtmesh.runtime.state.durable_calls import (
     DurableCall,
     call_name,
     is_named,
+    marked,
     parts_beside,
     plain,
     problem_of,
@@ -169,7 +170,7 @@ class OutboxCalls:
             # A delayed job is submitted at once, so that its id can be awaited and cancelled before it is due.
             at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
         call = plain(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
-        return DurableCall(at_ms, name, call)
+        return DurableCall(at_ms, marked(name, at_ms, now_ms=now_ms), call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
         """Returns the target actor and the call extras for one effect of a turn.

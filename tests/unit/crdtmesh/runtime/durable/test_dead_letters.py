@@ -81,7 +81,7 @@ def test_dead_letter_keeps_the_details_of_its_call() -> None:
     node = Node()
     about = CallDetails(CallKind.JOB, "operator anna", {"ttl_ms": 5})
     calls = ScheduledCalls(node.replica, "run")
-    key, _ = calls.add(1, plain(ECHO, "echo", "", b"", {}, None, about), wall_ms=1)
+    key, _ = calls.add(1, plain(ECHO, "echo", "", b"", {}, None, about), wall_ms=1, now_ms=1)
     found = calls.find(key)
     assert found is not None
     assert about == found.about

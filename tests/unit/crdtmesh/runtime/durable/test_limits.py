@@ -11,7 +11,8 @@ DAY_MS = 24 * 3_600_000
 
 
 def store(node, actor, at_ms):
-    node.runtime._scheduler.schedules.add(at_ms, plain(actor, "echo", "", b"", {}, None), wall_ms=node.wall_ms)
+    call = plain(actor, "echo", "", b"", {}, None)
+    node.runtime._scheduler.schedules.add(at_ms, call, wall_ms=node.wall_ms, now_ms=node.wall_ms)
     node.advance(1)
 
 
@@ -57,7 +58,8 @@ def test_call_that_fails_at_once_when_it_gets_a_free_slot_is_retried() -> None:
     node = Node(mailbox_max=1)
     host = node.connect()
     store(node, ECHO, node.wall_ms)
-    node.runtime._scheduler.schedules.add(node.wall_ms, plain(ECHO, "new", "", b"", {}, None), wall_ms=node.wall_ms)
+    call = plain(ECHO, "new", "", b"", {}, None)
+    node.runtime._scheduler.schedules.add(node.wall_ms, call, wall_ms=node.wall_ms, now_ms=node.wall_ms)
     node.advance(1)
     (turn,) = host.take()
     node.runtime.host_answered(host.id, [(turn.number, "", b"", ())])

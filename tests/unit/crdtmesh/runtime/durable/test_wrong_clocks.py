@@ -1,0 +1,60 @@
+"""A wrong clock neither holds back a call that has no delay, nor runs a delayed call early."""
+
+import pytest
+
+from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
+from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.durable_calls import plain
+from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
+from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later, restart
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
+from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, one
+
+HOUR_MS = 3_600_000
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("sender", ["client", "turn"])
+def test_call_without_a_delay_runs_after_its_clock_was_set_back(sender, restarts):
+    node, host = keeping(definition(ECHO), definition(STOCK, "PNCounter"))
+    node.wall_ms += HOUR_MS
+    if sender == "client":
+        node.call(ECHO, "echo", extra=later(node, 1))
+    else:
+        node.call(STOCK, "increment")
+        answer(host, one(host), after=asks(node, ECHO))
+    node.advance(1)
+    assert 1 == len(host.take())
+    node.lose(host)
+    node.wall_ms -= HOUR_MS
+    if restarts:
+        restart(node)
+    host = node.connect(definition(ECHO))
+    node.advance(TRANSIENT_DELAY_MS)
+    assert 1 == len(answer_all(host))
+
+
+def two_voters():
+    a, b = Node("a"), Node("b")
+    hosts = [node.connect(definition(ECHO)) for node in (a, b)]
+    link_voters(a, b)
+    run(1_000, a, b)
+    return a, b, hosts
+
+
+def test_delayed_call_waits_although_the_clock_of_its_node_is_past_its_due_time():
+    a, b, hosts = two_voters()
+    a.wall_ms += 24 * HOUR_MS
+    a.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=b.wall_ms + HOUR_MS))
+    run(2_000, a, b)
+    assert 1 == len(b.runtime._scheduler.schedules.stored())
+    assert [[], []] == [host.take() for host in hosts]
+
+
+def test_unmarked_call_of_an_older_node_whose_clock_is_ahead_runs_at_once():
+    a, b, hosts = two_voters()
+    a.wall_ms += HOUR_MS
+    call = plain(ECHO, "echo", "", b"", {}, None)
+    a.runtime._scheduler.schedules.add(a.wall_ms + 1, call, wall_ms=a.wall_ms, now_ms=0)
+    run(1_000, a, b)
+    assert 1 == sum(len(answer_all(host)) for host in hosts)
