@@ -9,6 +9,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.cron_progress import actor_of
+from crdtmesh.runtime.durable.timer_registry import registration_key
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -17,11 +18,11 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler
-from simulations.actors.actors import CHIME, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
+from simulations.actors.actors import CHIME, CLOCK, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
 from simulations.actors.checks import Finals, check_actors, check_in_peace, claimed_ticks_run, kept_calls_are_made
 from simulations.actors.clients import ActorClient, CallEndpoints, Nodes
 from simulations.actors.events import EventSampler, told
-from simulations.actors.history import ActorHistory, FinalActor
+from simulations.actors.history import ActorHistory, FinalActor, TimerRun
 from simulations.clients.history import History, Outcome
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
@@ -139,10 +140,20 @@ class ActorWork(Workload):
         return unmade or self._silent()
 
     def _silent(self) -> list[str]:
-        """Returns the timers that have fired before but are now overdue."""
+        """Returns the timers that have fired before but are now overdue, unless they were lost with a disk."""
         since_ns = self._scheduler.now_ns - self._plan.timer_ms * MILLISECOND_NS - BEAT_LATE_NS
-        last: dict[str, int] = {beat.name: beat.at_ns for beat in self.book.beats}
-        return [f"the timer of {name} has stopped" for name, at_ns in sorted(last.items()) if at_ns < since_ns]
+        last = {beat.name: beat for beat in self.book.beats}
+        return [
+            f"the timer of {name} has stopped"
+            for name, beat in sorted(last.items())
+            if beat.at_ns < since_ns and not self._is_lost(beat)
+        ]
+
+    def _is_lost(self, last: TimerRun) -> bool:
+        """Whether the node that last ran a timer has lost its disk since, and no node has the timer's registration."""
+        key = registration_key(ActorAddress(SYSTEM, last.name, CLOCK))
+        is_stored = any(node.replica.read(key) is not None for node in self._mesh.nodes.values() if node.is_ready)
+        return not is_stored and self._history.wipes_between(last.node, last.at_ns, self._scheduler.now_ns)
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
         """Returns the violated guarantees."""

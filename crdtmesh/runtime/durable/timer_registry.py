@@ -50,7 +50,7 @@ class TimerRegistry:
 
     def _update(self, actor: ActorAddress, operation: str, wall_ms: int) -> None:
         try:
-            self._replica.update(_key(actor), [Operation(operation)], ticket=None, wall_ms=wall_ms)
+            self._replica.update(registration_key(actor), [Operation(operation)], ticket=None, wall_ms=wall_ms)
         except ReplicationError:
             return
 
@@ -88,7 +88,8 @@ class TimerRegistry:
         return bool(self._candidates)
 
 
-def _key(actor: ActorAddress) -> EntryKey:
+def registration_key(actor: ActorAddress) -> EntryKey:
+    """Returns the key of the flag that is set while an actor's timers run."""
     return EntryKey(MESH_SYSTEM, _PREFIX + _SEPARATOR.join(actor), _TYPE)
 
 
