@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from crdtmesh.version import __version__
 
-# Type checkers know the name; `typing` alone would take most of the time of this import.
+# Type checkers recognise this name. Importing it from `typing` would dominate this module's import time.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from crdtmesh.embedding.mesh import embedded
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["__version__", "embedded"]
 
 
-if not TYPE_CHECKING:  # which would take every misspelt name for one that is there
+if not TYPE_CHECKING:  # hidden from type checkers, which would otherwise accept any misspelt name
 
     def __getattr__(name: str) -> object:
         if name == "embedded":

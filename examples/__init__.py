@@ -1,1 +1,1 @@
-"""Small applications. A wheel carries them as `crdtmesh.examples`."""
+"""Small example applications, shipped in the wheel as `crdtmesh.examples`."""

@@ -1,12 +1,12 @@
-"""Shopping carts with a state of their own class: one instance for each customer, on one node at a time.
+"""Shopping carts whose state is a dataclass: one instance for each customer, active on one node at a time.
 
     crdtmesh up --system market --actors examples.cart:system
     crdtmesh actors spawn market/cart mary
     crdtmesh invoke market/mary put '{"item": "milk", "cents": 120}'
     crdtmesh invoke market/mary total
 
-The call runs where the cart is, whichever node is asked. When that node dies, another node takes the cart over: every
-answered turn is on the disks of a majority.
+A call runs on the node that has the cart, whichever node receives it. If that node dies, another node takes over the
+cart. No acknowledged call is lost, because it is stored on a majority of the nodes first.
 """
 
 from dataclasses import dataclass, field
@@ -39,7 +39,7 @@ class ShoppingCart:
 
     @action
     def put(self, ctx: Context[Cart], line: Line) -> int:
-        """Puts an item in; gives the number of lines."""
+        """Adds an item, and returns the number of lines."""
         if ctx.state.is_paid:
             ctx.state = Cart()
         ctx.state.lines.append(line)
@@ -47,12 +47,12 @@ class ShoppingCart:
 
     @action
     def total(self, ctx: Context[Cart]) -> int:
-        """What all of it costs, in cents."""
+        """Returns the total price in cents."""
         return sum(line.cents * line.count for line in ctx.state.lines)
 
     @action
     def pay(self, ctx: Context[Cart], cents: int) -> Cart:
-        """Pays the whole cart, or raises; gives what was bought."""
+        """Pays for the whole cart and returns its contents. Raises if the amount is too small."""
         total = self.total(ctx)
         if cents < total:
             raise ValueError(f"expected {total} cents, got {cents}")

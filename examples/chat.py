@@ -1,12 +1,12 @@
-"""A chat room that shows who is in it: answers that follow the state, and messages to all listeners.
+"""A chat room with presence: a call whose result is streamed as the state changes, and a topic for messages.
 
     crdtmesh up --system chat --actors examples.chat:system
     python -m examples.chat ann
     crdtmesh invoke chat/room people
     crdtmesh invoke chat/room say hello
 
-The second command runs until it is interrupted. While it runs, its reader is in the room on every node: the node calls
-`enter` before the first answer, and `leave` when the reader has gone, also when its process was killed.
+The second command runs until it is interrupted. While it runs, every node lists that user as present. The node calls
+`enter` before the first result, and `leave` when the client disconnects, even if its process was killed.
 """
 
 import asyncio
@@ -21,31 +21,31 @@ system = System("chat")
 
 @system.actor("room", state=ORSet)
 class Room:
-    """Knows who is in it."""
+    """Tracks who is present."""
 
     @action
     def enter(self, ctx: Context[ORSet[str]], name: str = "somebody") -> None:
-        """Comes in."""
+        """Adds a user to the room."""
         ctx.state.add(name)
 
     @action
     def leave(self, ctx: Context[ORSet[str]], name: str = "somebody") -> None:
-        """Goes out."""
+        """Removes a user from the room."""
         ctx.state.discard(name)
 
     @action
     def people(self, ctx: Context[ORSet[str]], name: str = "somebody") -> list[str]:
-        """Who is in the room."""
+        """Returns the users in the room."""
         return sorted(ctx.state)
 
     @action
     def say(self, ctx: Context[ORSet[str]], text: str) -> None:
-        """Tells it to all that listen, actors and clients."""
+        """Broadcasts a message to all subscribed actors and clients."""
         ctx.broadcast("lobby", text)
 
 
 async def visit(client: Client, name: str) -> None:
-    """Prints who is in the room whenever that changes, and what is said."""
+    """Prints the chat messages, and the list of users whenever it changes."""
 
     async def look() -> None:
         answers = client.answers("chat", "room", "people", name, on_open="enter", on_cancel="leave")

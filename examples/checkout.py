@@ -31,7 +31,7 @@ def main(name: str) -> None:
         # One-way calls: when `send` returns, the first call is queued and the second is on disk.
         client.send("market", name, "put", Line("salt", 90))
         client.send("market", name, "pay", 90, delay=3_600)
-        # It leaves the memory behind the calls that wait; the next call brings it back.
+        # The actor is passivated after its queued calls have run. The next call activates it again.
         print(client.stop("market", name))
 
 

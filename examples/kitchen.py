@@ -19,11 +19,11 @@ EggsState = dict[str, str]
 
 @system.actor("eggs", state=EggsState, initial={"eggs": "raw"})
 class Eggs:
-    """They boil for a while."""
+    """An egg timer that uses a delayed call."""
 
     @action
     def boil(self, ctx: Context[EggsState], seconds: float = 300.0) -> Literal["boiling"]:
-        """Puts them on; they are done after so many seconds, whatever becomes of this node."""
+        """Starts boiling. The eggs are done after `seconds`, even if this node fails."""
         ctx.state["eggs"] = "boiling"
         ctx.effect("eggs", "take_out", delay=seconds)
         return "boiling"
@@ -41,7 +41,7 @@ class Eggs:
 
 @system.actor("clock", state=dict[str, int], write="local")
 class Clock:
-    """It ticks on one node, and goes on at another one when that dies."""
+    """A timer that runs on one node, and continues on another node if that node dies."""
 
     @timer(every=0.5)
     def tick(self, ctx: Context[dict[str, int]]) -> None:
@@ -50,5 +50,5 @@ class Clock:
 
     @action
     def ticks(self, ctx: Context[dict[str, int]]) -> int:
-        """How often it ticked."""
+        """Returns the number of ticks."""
         return ctx.state.get("ticks", 0)

@@ -4,7 +4,7 @@
     crdtmesh invoke orders/desk order '{"item": "tea", "count": 3}'
     crdtmesh invoke orders/ledger sum
 
-The caller asks the desk and gets the answer of the till. Desk, store and till may run on different nodes.
+The client calls the desk and receives the till's result. Desk, store and till may run on different nodes.
 """
 
 from dataclasses import dataclass
@@ -39,7 +39,7 @@ class Desk:
 
     @action
     def order(self, ctx: Context, order: Order) -> Any:
-        """Refuses what is not sold, and hands the rest to the store as it came."""
+        """Rejects unknown items, and forwards other orders unchanged to the store."""
         if order.item not in CENTS:
             raise ValueError(f"no {order.item} here")
         return ctx.forward("store", "pack")
@@ -51,7 +51,7 @@ class Store:
 
     @action
     def pack(self, ctx: Context, order: Order) -> Parcel:
-        """Gives the parcel to the till, whose answer the caller gets."""
+        """Pipes the parcel to the till, whose result goes to the original caller."""
         return ctx.pipe("till", "charge", Parcel(order, CENTS[order.item] * order.count))
 
 
@@ -68,14 +68,14 @@ class Till:
 
 @system.actor("ledger", state=PNCounter)
 class Ledger:
-    """What was earned."""
+    """The total revenue."""
 
     @action
     def add(self, ctx: Context[PNCounter], cents: int) -> None:
-        """Takes a bill in."""
+        """Adds the amount of a bill."""
         ctx.state.increment(cents)
 
     @action
     def sum(self, ctx: Context[PNCounter]) -> int:
-        """All of it, in cents."""
+        """Returns the total in cents."""
         return ctx.state.value

@@ -29,13 +29,13 @@ class Stock:
 
     @action
     def deliver(self, ctx: Context[PNCounter], amount: int = 1) -> int:
-        """Puts pieces on the shelf; gives the stock as this shop knows it."""
+        """Adds to the stock, and returns the stock as this shop sees it."""
         ctx.state.increment(amount)
         return ctx.state.value
 
     @action
     def sell(self, ctx: Context[PNCounter], amount: int = 1) -> int:
-        """Takes pieces off the shelf, and refuses when this shop knows of too few."""
+        """Takes from the stock. Raises if this shop sees too little stock."""
         if amount > ctx.state.value:
             raise ValueError(f"only {ctx.state.value} left")
         ctx.state.decrement(amount)
@@ -53,19 +53,19 @@ class ShoppingList:
 
     @action
     def add(self, ctx: Context[ORSet[str]], item: str) -> int:
-        """Puts an item on the list; gives the list's length."""
+        """Adds an item, and returns the list's length."""
         ctx.state.add(item)
         return len(ctx.state)
 
     @action
     def remove(self, ctx: Context[ORSet[str]], item: str) -> int:
-        """Takes an item off the list, if it is there; gives the list's length."""
+        """Removes an item if it is present, and returns the list's length."""
         ctx.state.discard(item)
         return len(ctx.state)
 
     @action
     def items(self, ctx: Context[ORSet[str]]) -> list[str]:
-        """The list, in order of the alphabet."""
+        """Returns the items in alphabetical order."""
         return sorted(ctx.state)
 
 

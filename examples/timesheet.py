@@ -1,11 +1,11 @@
-"""Hours that were worked, in protobuf messages: the state, the arguments and the answers of one actor for each person.
+"""Timesheets, one actor for each person, whose state, arguments and results are protobuf messages.
 
     crdtmesh up --system office --actors examples.timesheet:system
     python -m examples.timesheet ann 90
     crdtmesh invoke office/ann worked
 
-The messages here are protobuf's own; yours are the classes that `protoc` makes of your `.proto` files. Nodes never read
-them.
+This example uses protobuf's well-known types. In your application, use the classes that `protoc` generates from your
+`.proto` files. Nodes never parse these messages.
 """
 
 import os
@@ -25,18 +25,18 @@ class Timesheet:
 
     @action
     def work(self, ctx: Context[Duration], session: Duration) -> Duration:
-        """Adds a session; gives the sum."""
+        """Adds a work session, and returns the total."""
         ctx.state.FromTimedelta(ctx.state.ToTimedelta() + session.ToTimedelta())
         return ctx.state
 
     @action
     def worked(self, ctx: Context[Duration]) -> Duration:
-        """The sum."""
+        """Returns the total time worked."""
         return ctx.state
 
 
 def main(name: str, minutes: int) -> None:
-    """Notes a session of so many minutes."""
+    """Records a work session of this many minutes."""
     with Client(os.environ.get("CRDTMESH_ENDPOINT", "127.0.0.1:9980")) as client:
         session = Duration(seconds=60 * minutes)
         total = client.invoke("office", name, "work", session, parent="timesheet", returns=Duration)

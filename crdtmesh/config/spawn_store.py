@@ -42,6 +42,6 @@ def store_settings(environment: Mapping[str, str]) -> dict[str, Any]:
         DatabaseUrl.parse(url)
     except ValueError:
         raise ConfigError(f"{_PREFIX}HOST: expected a host name or an address, without a port") from None
-    # Spawn's operator gives all systems and applications one database, and a pod must not claim another's store.
+    # Spawn's operator gives all systems and applications one database, so each gets its own pool of stores.
     pool = ".".join(filter(None, (environment.get(name) for name in ("PROXY_ACTOR_SYSTEM_NAME", "PROXY_APP_NAME"))))
     return {"store": url, **({"store_pool": pool[:128]} if pool else {})}

@@ -1,7 +1,7 @@
 """`Activator` resources of type `Cron`, which become schedules in the meshes.
 
-A schedule records who made it. A pass compares the schedules that the controller made with those that the resources
-ask for, so it also drops the schedules of an activator that was deleted while no controller ran.
+A schedule records its creator. A pass compares the schedules that the controller created with those that the resources
+specify, so it also drops the schedules of an activator that was deleted while no controller ran.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from crdtmesh.sdk.actors.effects import invocation
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc, kept_calls_pb2
 
-# The schedules of an activator are listed in its status, and each takes a request to make.
+# Limited because an activator's status lists all its schedules, and creating each takes one request.
 SCHEDULES_MAX: Final = 256
 _MAKER: Final = f"operator/{credentials.CONTROLLER_NAME}"
 
@@ -180,7 +180,7 @@ def _read(resource: Json) -> tuple[Activator, Rejected | None]:
 
 
 def _stale(existing: Collection[kept_calls_pb2.KeptCall], wanted: Collection[Schedule]) -> Iterator[str]:
-    """Yields the ids of the controller's schedules that nobody wants, and of duplicates in a pool."""
+    """Yields the ids of the controller's schedules that no activator specifies, and of duplicates in a pool."""
     seen: set[Schedule] = set()
     for call in sorted(existing, key=lambda call: call.id):
         if call.by == _MAKER:

@@ -122,7 +122,7 @@ class Api:
         )
 
     async def delete(self, target: Json) -> None:
-        """Deletes this very object, and never a successor of the same name. Does nothing if it is gone."""
+        """Deletes this object by its uid, so never a newer object of the same name. Does nothing if it is gone."""
         try:
             await self._request("DELETE", _path_of(target), {"preconditions": {"uid": target["metadata"]["uid"]}})
         except ApiError as error:

@@ -34,7 +34,7 @@ class Condition(NamedTuple):
 
     @property
     def is_problem(self) -> bool:
-        """Whether it calls for a warning."""
+        """Whether the condition should be reported as a warning."""
         return not self.is_true and self.reason not in (PROGRESSING, DELETING)
 
 
@@ -91,7 +91,7 @@ async def report(api: Api, resource: Json, conditions: Sequence[Condition], **fi
 
 
 async def event(api: Api, resource: Json, reason: str, message: str, *, is_warning: bool = False) -> None:
-    """Logs a message and records it as an Event. An Event that cannot be recorded holds nothing up."""
+    """Logs a message and records it as an Event. A failure to record the Event is ignored."""
     metadata, now = resource["metadata"], _timestamp(dt.datetime.now(dt.UTC))
     subject = f"{resource['kind']}/{metadata['name']}"
     logs.event(_LOG, logging.INFO, "controller.event", resource=subject, reason=reason, text=message)

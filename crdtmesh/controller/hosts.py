@@ -135,7 +135,7 @@ class HostWriter:
                 raise Rejected(f"{path}: no {kind} {name} in the namespace {spec.system}", reason)
 
     async def _check_objects(self, spec: ActorHost, replicas: int) -> None:
-        """Has the API server check every object that would change, in a dry run."""
+        """Validates every object that would change with a dry run on the API server."""
         await managed.read(self._api, "Secret", spec.system, names.identity_secret(spec.name))
         for wanted in self._objects(spec, replicas):
             live = await managed.read_like(self._api, wanted)

@@ -135,7 +135,7 @@ def _system(system: ActorSystem, hosts: Sequence[ActorHost], secrets: list[Json]
     yield from objects.system_objects(system.name)
     yield objects.voters_config(system.name, VoterPlan(tuple(voters), voters[0] if len(voters) == 1 else ""))
     for host in hosts:
-        # Nobody retires voters here, so the autoscaler must not remove their pods.
+        # Without a controller nothing retires voters, so the autoscaler must not remove their pods.
         own_voters = sum(names.split_pod_name(name)[0] == host.name for name in voters)
         scaler = host.autoscaler and host.autoscaler._replace(least=max(host.autoscaler.least, own_voters))
         try:

@@ -308,7 +308,7 @@ def _retire(
         return plan._replace(retiring=""), None
     pod = mesh.pods.get(name)
     is_lost = pod is not None and pod.node is None and not pod.is_node_ready and pod.steady_s >= LOST_AFTER_S
-    # With two voters the other one is no majority, and a removal would rest on the controller's word alone.
+    # With two voters, the remaining voter is not a majority, so the removal would have to be forced.
     if is_lost and len(mesh.listed) > 2 and mesh.can_spare(name):
         return plan, Step(Action.REMOVE, name, "its pod is no longer wanted, and its node does not start")
     return plan, None

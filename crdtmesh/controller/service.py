@@ -27,7 +27,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 # Changes that arrive together, such as the documents of one file, are handled in one pass.
 DEBOUNCE_S: Final = 0.5
-# Nodes announce nothing, so they are polled while a change is in progress, less often the longer it takes.
+# Nodes do not push their status, so they are polled while a change is in progress, at growing intervals.
 POLL_S: Final = 1.0
 POLL_S_MAX: Final = 15.0
 POLL_GROWTH: Final = 1.2

@@ -21,7 +21,7 @@ from crdtmesh.controller.observation import is_deleted
 from crdtmesh.controller.resources import REPLICAS_MAX, ActorSystem, read_system, system_name
 from crdtmesh.controller.scaling import Action, Decision, NodeReport, Pod, Step
 
-# `kubectl apply -f FOLDER` may create a host just before its system. A default system must not get in between.
+# `kubectl apply -f FOLDER` may create a host just before its system, so wait before creating a default system.
 DEFAULT_SYSTEM_DELAY: Final = dt.timedelta(seconds=3)
 # A node that is ready and does not respond for this long is behind a NetworkPolicy, or has other keys.
 UNREACHABLE_AFTER: Final = dt.timedelta(seconds=60)
@@ -283,7 +283,7 @@ class SystemPass:
             if host.resource is None:
                 continue
             if has_objects and not host.is_wanted and host.size.current and not self._has_wanted_hosts():
-                # Nothing is to stay, so no voter needs a successor, and no keys are needed to stop the pods.
+                # No host remains, so no voter needs a successor, and the pods can be stopped without keys.
                 assert host.stateful_set is not None
                 await self._api.patch(host.stateful_set, {"spec": {"replicas": 0}})
             own = self._inherited(rejection) if self._system is not None else rejection

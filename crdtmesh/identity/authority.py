@@ -25,22 +25,22 @@ from crdtmesh.identity.names import SERVER_NAME, Name, parse
 AUTHORITY_DAYS: Final = 3_650
 CERTIFICATE_DAYS: Final = 365
 
-# Clocks of machines that were just set up differ; a certificate is good from a little before it was made.
+# Certificates are backdated, because the clocks of newly installed machines may be wrong.
 _BACKDATED: Final = dt.timedelta(hours=1)
 
-# X.509 takes no more in a common name. It decides nothing here: names stand in the URI.
+# X.509's limit for a common name. Truncating it is harmless, because identities are checked by the URI.
 _COMMON_NAME_CHARS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A new private key, and the request to have its public half certified. The key never leaves its machine."""
+    """A new private key with its certificate signing request. The key never leaves its machine."""
 
     key: ec.EllipticCurvePrivateKey
     signing_request: bytes
 
     def bundle(self, certificate: bytes) -> bytes:
-        """The file that a node loads: private key, then certificate."""
+        """Returns the contents of a node's identity file: the private key, then the certificate."""
         return _private_pem(self.key) + certificate
 
 
@@ -53,10 +53,10 @@ class Authority:
 
     @classmethod
     def new(cls, cluster: str, *, now: dt.datetime, days: int = AUTHORITY_DAYS, key: bytes | None = None) -> Authority:
-        """Makes an authority for a cluster, with an existing private key in PEM or a new one.
+        """Creates an authority for a cluster, with the given PEM private key or a new key.
 
         Raises:
-            IdentityError: the key is no P-256 key in PEM.
+            IdentityError: the key is not a P-256 key in PEM.
         """
         private = ec.generate_private_key(ec.SECP256R1()) if key is None else _authority_key(key)
         subject = _subject(f"{cluster} authority")
@@ -68,7 +68,7 @@ class Authority:
             .serial_number(x509.random_serial_number())
             .not_valid_before(now - _BACKDATED)
             .not_valid_after(now + dt.timedelta(days=days))
-            # No authorities below it: the holder of a node's key can't make more nodes.
+            # Path length 0 forbids intermediate authorities, so a node's key cannot certify further nodes.
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(is_authority=True), critical=True)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(private.public_key()), critical=False)
@@ -80,7 +80,7 @@ class Authority:
 
     @classmethod
     def load(cls, certificate: bytes, key: bytes) -> Authority:
-        """Reads an authority from its key and from a file of certificates, one of which is the key's.
+        """Loads an authority from its private key and a certificate file that includes the matching certificate.
 
         Raises:
             IdentityError: the files are not a certificate and its key.
@@ -172,16 +172,16 @@ def new_request(common_name: str) -> Request:
 
 
 def fingerprint(certificate: bytes) -> str:
-    """SHA-256 of a certificate in PEM, in hexadecimal.
+    """Returns the hexadecimal SHA-256 fingerprint of a PEM certificate.
 
     Raises:
-        IdentityError: the text is no certificate.
+        IdentityError: the text is not a certificate.
     """
     return _load(certificate).fingerprint(hashes.SHA256()).hex()
 
 
 def expiry(certificates: bytes) -> dt.datetime:
-    """When the first of the certificates in a PEM file ends; a private key beside them is skipped.
+    """Returns the earliest expiry time of the certificates in a PEM file. Private keys in it are ignored.
 
     Raises:
         IdentityError: the file has no certificate.
@@ -193,7 +193,7 @@ def expiry(certificates: bytes) -> dt.datetime:
 
 
 def node_behind(der: bytes, authority: bytes, *, now: dt.datetime) -> Name:
-    """The name of a node, from its certificate, which is verified here: the connection it came by was not.
+    """Verifies a certificate from an unverified TLS connection, and returns the node name in it.
 
     Args:
         der: the server's certificate.

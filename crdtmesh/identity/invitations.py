@@ -22,19 +22,19 @@ from crdtmesh.identity.files import locked, read_secret, write_secret
 SECRET_SIZE_BYTES: Final = 16
 ID_SIZE_BYTES: Final = 8
 
-# Wrong secrets for each invitation: typing errors are forgiven, 128 bits can't be guessed.
+# Wrong secrets allowed per invitation: enough for typing errors, and far too few to guess 128 bits.
 TRIES_MAX: Final = 5
-# Open at once; each takes 300 bytes on disk.
+# Maximum number of open invitations. Each takes 300 bytes on disk.
 INVITATIONS_MAX: Final = 64
 
 _PREFIX: Final = "crdtmesh-join-1."
 _TOKEN_CHARS_MAX: Final = 1_024
 _TOKEN: Final = re.compile(re.escape(_PREFIX) + r"[\w-]+", re.ASCII)
-_IN_NO_TOKEN: Final = re.compile(r"[^!-~]|[=>]")  # line ends, and how mail programs mark them
+_IN_NO_TOKEN: Final = re.compile(r"[^!-~]|[=>]")  # line breaks, and the quoting marks that mail programs add
 
 
 class Refused(Exception):
-    """An invitation can't be redeemed. The text is for the log of the node that was asked, never for the client."""
+    """An invitation can't be redeemed. The message is for the inviting node's log, and is never sent to the client."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,10 +44,10 @@ class Token:
     Attributes:
         address: HOST:PORT where it is redeemed.
         fingerprint: SHA-256 of the authority's certificate, in hexadecimal.
-        cluster: that the new machine joins.
-        id: of the invitation, in hexadecimal.
-        secret: in hexadecimal.
-        expires_s: when it ends, in seconds since 1970.
+        cluster: the cluster that the new machine joins.
+        id: the invitation's id, in hexadecimal.
+        secret: the invitation's secret, in hexadecimal.
+        expires_s: expiry time, in seconds since 1970.
     """
 
     address: str
@@ -68,10 +68,10 @@ class Token:
 
     @classmethod
     def decode(cls, text: str) -> Token:
-        """Reads a text that somebody typed or pasted: with the command around it, quotes, or the line ends of a mail.
+        """Parses a pasted token, tolerating a surrounding command, quotes and line breaks from mail.
 
         Raises:
-            IdentityError: the text has no token, or a part of one.
+            IdentityError: the text contains no complete token.
         """
         for each in (text, _IN_NO_TOKEN.sub("", text)):
             match = _TOKEN.search(each)
@@ -101,13 +101,13 @@ def _decode(text: str) -> Token | None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Invitation:
-    """An entry of the book.
+    """An entry of the invitation file.
 
     Attributes:
         secret_hash: SHA-256 of its secret, in hexadecimal.
-        uses_left, tries_left: how often it may be redeemed, and be asked for with a wrong secret.
-        expires_s: in seconds since 1970.
-        name: the only name that it gives a certificate for; empty for any that is free.
+        uses_left, tries_left: remaining redemptions, and remaining attempts with a wrong secret.
+        expires_s: expiry time, in seconds since 1970.
+        name: the only node name that it is valid for, or empty for any unused name.
     """
 
     id: str
@@ -129,7 +129,7 @@ class InvitationBook:
         self._path = path
 
     def add(self, *, number: bytes, secret: bytes, uses: int, expires_s: int, name: str, now_s: float) -> None:
-        """Writes a new invitation down.
+        """Stores a new invitation.
 
         Raises:
             IdentityError: too many are open, or the file can't be used.
@@ -162,8 +162,8 @@ class InvitationBook:
 
         Args:
             number: id of the invitation.
-            secret: that the new machine has sent.
-            is_taken: whether that name is in use: then only an invitation for this very name will do.
+            secret: the secret that the new machine sent.
+            is_taken: whether `name` is already in use. If so, the invitation must have been issued for that name.
             now_s: the time, in seconds since 1970.
 
         Raises:
@@ -173,7 +173,7 @@ class InvitationBook:
         with locked(self._path):
             book = {found.id: found for found in self._read()}
             found = book.get(number)
-            # Compared also without an invitation, so that the time of an answer does not say which ids exist.
+            # Compare even if there is no such invitation, so that the response time does not reveal which ids exist.
             shown = hashlib.sha256(secret).hexdigest()
             is_right = hmac.compare_digest(shown, found.secret_hash if found is not None else "0" * 64)
             if found is None:

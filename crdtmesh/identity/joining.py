@@ -39,12 +39,12 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger("crdtmesh.identity")
 
-# Certificates, sixteen keys and a request fit many times over.
+# Many times the size of the largest message, which has certificates and sixteen keys.
 MESSAGE_SIZE_BYTES_MAX: Final = 64 * 1024
 EXCHANGE_TIMEOUT_S: Final = 10.0
-# Each takes at most ten seconds, and a person types the command on each new machine.
+# Concurrent enrolments. Few are needed, because each takes at most ten seconds and is started by hand.
 CONNECTIONS_MAX: Final = 8
-# So many failures within ten minutes come from guessing or from a script: until the window is over, nobody is served.
+# This many failures within ten minutes suggest an attack. All requests are then refused until the window has passed.
 FAILURES_MAX: Final = 20
 FAILURES_WINDOW_S: Final = 600.0
 _LOGS_PER_S: Final = 1.0
@@ -59,8 +59,8 @@ class Granted:
         certificate, authority: in PEM.
         gossip_keys, cluster_secret: contents of the files of these names.
         gossip: HOST:PORT of a member to contact.
-        local_host: the new machine's address in this exchange, fit for `--bind`.
-        inviter: name of the node that answered, as its certificate has it.
+        local_host: the new machine's address in this exchange, suitable for `--bind`.
+        inviter: name of the node that responded, from its certificate.
     """
 
     certificate: bytes
@@ -77,11 +77,11 @@ class JoinServer:
     """Redeems invitations, on the node that holds the authority's key.
 
     Args:
-        folder: of the node's identity.
-        certificate: file with this node's certificate; its key in `certificate_key`, or in the same file.
-        certificate_key: its private key.
-        cluster: for whose nodes certificates are issued.
-        gossip: gives HOST:PORT that new nodes contact, which changes with the machine's address.
+        folder: the node's identity folder.
+        certificate: the file with this node's certificate.
+        certificate_key: the file with its private key, unless the key is in the certificate's file.
+        cluster: the cluster for which certificates are issued.
+        gossip: returns the current HOST:PORT that new nodes should contact.
         is_member: whether a name is in the membership table.
     """
 
@@ -110,10 +110,10 @@ class JoinServer:
         self._log_limit = logs.RateLimit(_LOGS_PER_S)
 
     async def start(self, host: str, port: int) -> int:
-        """Listens; returns the port.
+        """Starts listening, and returns the port.
 
         Raises:
-            OSError: the address can't be had.
+            OSError: the address cannot be bound.
         """
         self._listener = listening(host, port)
         self._listener.setblocking(False)
@@ -139,7 +139,7 @@ class JoinServer:
         while True:
             try:
                 connection, address = await loop.sock_accept(listener)
-            except OSError as error:  # as when this process has too many files open
+            except OSError as error:  # for example, too many open files
                 self._log_refusal("?", repr(error))
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
@@ -152,7 +152,7 @@ class JoinServer:
         if closed:
             self._log_refusal(host, closed)
             connection.close()
-            return  # not a byte, and no handshake
+            return  # closed without a TLS handshake
         try:
             async with asyncio.timeout(EXCHANGE_TIMEOUT_S):
                 reader, writer = await self._shake_hands(connection)
@@ -162,7 +162,7 @@ class JoinServer:
             self._refuse(host, repr(error))
 
     async def _shake_hands(self, connection: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """TLS from the first byte: a plain stream that changes to it may have read, and lost, the client's greeting."""
+        """Starts TLS directly on the socket. Upgrading a plain stream could lose a ClientHello that it already read."""
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader(limit=MESSAGE_SIZE_BYTES_MAX)
         protocol = asyncio.StreamReaderProtocol(reader)
@@ -170,7 +170,7 @@ class JoinServer:
         return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
 
     def _closed_because(self) -> str:
-        """Why no request is served now; empty while requests are."""
+        """Returns why requests are currently refused, or an empty string if they are served."""
         since_s = time.monotonic() - FAILURES_WINDOW_S
         self._failures = [failed_s for failed_s in self._failures if failed_s > since_s]
         if len(self._open) > CONNECTIONS_MAX:
@@ -214,7 +214,8 @@ class JoinServer:
             raise Refused("a secret that is none") from None
         authority = self._authority()
         now = dt.datetime.now(dt.UTC)
-        # Signed first: a request that can't be signed costs no use. The certificate leaves when the use is on disk.
+        # Sign first, so that an invalid request does not use up the invitation. The certificate is sent only after the
+        # use is on disk.
         certificate = authority.sign(str(request).encode(), holder, now=now)
         is_taken = self._is_member(holder.name) or holder.uri in _issued(self._folder)
         self._book.redeem(str(number), shown, holder.name, is_taken=is_taken, now_s=now.timestamp())
@@ -240,19 +241,19 @@ class JoinServer:
 
 
 async def redeem(token: Token, name: str, request: Request) -> Granted:
-    """Redeems a token for an identity, at the node that made it.
+    """Redeems a token for an identity at the node that issued it.
 
     Args:
-        token: of an invitation.
-        request: its key, of which only the public half goes up.
+        token: the invitation's token.
+        request: the new node's key and signing request. The private key is not sent.
 
     Raises:
-        IdentityError: no server answers, it is not the one of the token, or it refuses.
+        IdentityError: the server does not respond, does not match the token, or refuses.
     """
     host, _, port = token.address.rpartition(":")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    # Judged by `_check_server` against the token, before anything is sent.
+    # `_check_server` verifies the server against the token instead, before anything is sent.
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:
@@ -300,7 +301,7 @@ async def _ask(
 
 
 def _check_server(certificate: bytes, authority: bytes, token: Token) -> str:
-    """Checks a server against the token; the name of its node."""
+    """Verifies a server against the token's fingerprint, and returns its node name."""
     if fingerprint(authority) != token.fingerprint:
         raise IdentityError(f"the server at {token.address} is not of the authority that the token names")
     server = node_behind(certificate, authority, now=dt.datetime.now(dt.UTC))

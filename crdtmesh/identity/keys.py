@@ -20,17 +20,17 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import read_secret
 
 KEY_SIZE_BYTES: Final = 32
-# Every key is tried on every packet that does not open. A rotation needs two.
+# An undecryptable packet costs one attempt per key. A rotation needs only two keys.
 KEYS_MAX: Final = 16
 
 _HEAD: Final = "# Keys that seal gossip: the first one seals, all of them open. See docs/operations/security.md.\n"
 
 
 def read_keys(path: Path) -> list[bytes]:
-    """The keys of a file, the first one seals.
+    """Reads the keys of a file. The first key encrypts.
 
     Raises:
-        IdentityError: the file can't be read, or as of `parse_keys`; it is named.
+        IdentityError: the file can't be read or parsed. The message names the file.
     """
     data = read_secret(path)
     try:
@@ -40,10 +40,10 @@ def read_keys(path: Path) -> list[bytes]:
 
 
 def parse_keys(data: bytes) -> list[bytes]:
-    """The keys in the contents of a file.
+    """Parses the contents of a key file.
 
     Raises:
-        IdentityError: a line is no key of 16, 24 or 32 bytes in base64, or there are none or too many.
+        IdentityError: a line is not a base64 key of 16, 24 or 32 bytes, or there are no keys or too many.
     """
     keys = []
     for number, text in enumerate(_texts(data), 1):
@@ -52,7 +52,7 @@ def parse_keys(data: bytes) -> list[bytes]:
         except (binascii.Error, ValueError):
             key = b""
         if len(key) not in (16, 24, 32):
-            # Never the text itself: it may be a key with a slip in it.
+            # Never quote the text, because it may be a mistyped key.
             raise IdentityError(f"key {number}: 16, 24 or 32 bytes in base64 expected")
         keys.append(key)
     if not 1 <= len(keys) <= KEYS_MAX:
@@ -71,15 +71,15 @@ def key_id(key: bytes) -> str:
 
 
 def rotated(keys: Sequence[bytes], step: str, *, new_key: bytes) -> list[bytes]:
-    """The keys after one step of a rotation.
+    """Returns the keys after one step of a rotation.
 
     Args:
-        keys: as they are.
-        step: `add` a key that only opens, `use` the last one for sealing, or `remove` all but the first.
-        new_key: for `add`.
+        keys: the current keys.
+        step: `add` appends a key for decryption, `use` makes the last key encrypt, and `remove` keeps only the first.
+        new_key: the key that `add` appends.
 
     Raises:
-        IdentityError: the step does not fit the keys.
+        IdentityError: the step is not possible with the current keys.
     """
     if step == "add":
         if len(keys) >= KEYS_MAX:

@@ -15,8 +15,8 @@ from typing import Any, Final, Literal, get_args
 Role = Literal["node", "operator", "client", "host", "reader"]
 ROLES: Final[tuple[Role, ...]] = get_args(Role)
 
-# Every node's certificate carries this DNS name beside its own, so that a client may reach any node by any address and
-# still check that it is one: certificates of other roles do not carry it.
+# Every node's certificate also has this DNS name, and no other role's certificate has it. A client can therefore
+# connect to any node at any address and still verify that it is a node.
 SERVER_NAME: Final = "node.crdtmesh.internal"
 
 _URI: Final = re.compile(
@@ -40,7 +40,7 @@ class Name:
 
 
 def parse(uri: str) -> Name | None:
-    """Reads a URI; None when it has another form."""
+    """Parses a SPIFFE URI. Returns None if it does not have our format."""
     match = _URI.fullmatch(uri)
     if match is None:
         return None
@@ -49,9 +49,9 @@ def parse(uri: str) -> Name | None:
 
 
 def name_in(certificate: Mapping[str, Any] | None) -> Name | None:
-    """The name in a verified certificate, as `SSLObject.getpeercert` gives it.
+    """Returns the name in a verified certificate from `SSLObject.getpeercert`, or None.
 
-    A certificate with more than one URI proves nothing: which of them is meant would be the reader's choice.
+    A certificate with more than one URI has no name, because its identity would be ambiguous.
     """
     entries: Sequence[tuple[str, str]] = (certificate or {}).get("subjectAltName", ())
     uris = [value for kind, value in entries if kind == "URI"]

@@ -25,10 +25,10 @@ from crdtmesh.identity.errors import IdentityError, TicketExpired
 Right = Literal["call", "read", "write"]
 
 TTL_S_MAX: Final = 3_600
-"""Longest life, in seconds: a ticket can't be revoked."""
+"""Maximum lifetime in seconds. It is short because a ticket can't be revoked."""
 PATTERNS_MAX: Final = 16
 PATTERN_CHARS_MAX: Final = 256
-# Sixteen patterns of 256 characters, of which JSON makes six bytes each at worst; a header has less.
+# Limited by the size of an HTTP header. It is less than the worst case of 16 patterns of 256 escaped characters.
 TICKET_CHARS_MAX: Final = 8 * 1024
 
 _PREFIX: Final = "crdtmesh-ticket-1."
@@ -43,8 +43,8 @@ class Ticket:
     Attributes:
         keys: patterns of `SYSTEM/KEY`, with `*` for any characters and `?` for one. The key of an actor is its name;
             that of a template's instance is `TEMPLATE/NAME`.
-        rights: to call actors, to read state, to write it.
-        expires_s: when it ends, in seconds since 1970.
+        rights: which of calling actors, reading state and writing state is allowed.
+        expires_s: expiry time, in seconds since 1970.
         issuer: name of the application that asked for the ticket; policies are looked up by it.
 
     Raises:
@@ -67,7 +67,7 @@ class Ticket:
             raise IdentityError(f"one or more of {', '.join(get_args(Right))} expected, so that the ticket is for any")
 
     def allows(self, right: Right, system: str, key: str) -> bool:
-        """Whether the holder has a right to an entry, or to the actor of this key; never to the mesh's own entries."""
+        """Whether the ticket grants a right on a key's entry or actor. The mesh's own entries are never allowed."""
         if right not in self.rights or system == MESH_SYSTEM:
             return False
         name = f"{system}/{key.replace(INSTANCE_SEPARATOR, '/')}"
@@ -87,15 +87,15 @@ def sign_ticket(ticket: Ticket, key: bytes) -> str:
 
 
 def is_ticket(text: str) -> bool:
-    """Whether a bearer token is a ticket, good or not."""
+    """Whether a bearer token has the format of a ticket. The signature is not checked."""
     return text.startswith(_PREFIX)
 
 
 def read_ticket(text: str, keys: Collection[bytes], *, now_s: float) -> Ticket | None:
-    """The ticket in a text; None if none of these keys has signed it.
+    """Verifies and parses a ticket. Returns None if none of these keys signed it.
 
     Raises:
-        TicketExpired: the ticket has expired. To say so reveals nothing, since its signature is valid.
+        TicketExpired: the ticket has expired. Reporting this reveals nothing, because its signature is valid.
     """
     if len(text) > TICKET_CHARS_MAX or not text.isascii():
         return None
@@ -130,7 +130,7 @@ def _encoded(data: bytes) -> str:
 
 
 def _decoded(text: str) -> bytes:
-    """Empty for a text that is no base64."""
+    """Decodes URL-safe base64. Returns empty bytes if the text is invalid."""
     try:
         return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
     except binascii.Error:

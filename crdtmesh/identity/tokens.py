@@ -31,10 +31,10 @@ class TokenEntry:
     """The entry of one token in the file.
 
     Attributes:
-        name: of its holder.
+        name: the holder's name.
         role: decides the holder's rights.
         hash: SHA-256 of the token's text, in hexadecimal.
-        expires_s: when it ends, in seconds since 1970.
+        expires_s: expiry time, in seconds since 1970.
     """
 
     name: str
@@ -44,14 +44,14 @@ class TokenEntry:
 
 
 def token_text(random_bytes: bytes) -> str:
-    """The token as text, for its holder."""
+    """Formats random bytes as the token text that is given to the client."""
     return _PREFIX + base64.urlsafe_b64encode(random_bytes).decode().rstrip("=")
 
 
 def token_in(text: str) -> str:
-    """The token in a text that was saved or pasted: as JSON, as a variable, with quotes, in two lines of a mail.
+    """Extracts a token from saved or pasted text, such as JSON, a variable assignment or a wrapped line of mail.
 
-    Without a token in it, the text itself, which may be a ticket.
+    If there is no token, returns the stripped text, which may be an access ticket.
     """
     found = _TOKEN.search(text) or _TOKEN.search("".join(text.split()))
     return text.strip() if found is None else found[0]
@@ -63,10 +63,10 @@ def hash_of(text: str) -> str:
 
 
 def read_tokens(path: Path) -> dict[str, TokenEntry]:
-    """The tokens of a file, by hash; none if it does not exist.
+    """Returns the token entries of a file by hash, or an empty dict if the file does not exist.
 
     Raises:
-        IdentityError: the file is no list of tokens.
+        IdentityError: the file is not a list of tokens.
     """
     if not path.exists():
         return {}

@@ -28,7 +28,7 @@ COMMIT_INTERVAL_S: Final = 0.1
 """Commit interval. It bounds how stale readers' rows are, and lets thousands of changes a second share ten commits."""
 
 LOOK_INTERVAL_S: Final = 5.0
-"""Polling interval for new characters after a split prefix, for new actors, and for the list of calls."""
+"""Polling interval for new actors, for the list of calls, and for new next characters of a prefix that was split."""
 
 # If a watch on fewer entries than this is rejected, it has hit another limit, so splitting would not help.
 _SPLIT_MIN: Final = 1_000

@@ -21,9 +21,9 @@ Checksums = tuple[int, int]
 """The lowest and the highest checksum of rows that one key has encrypted."""
 
 Rewritten = Mapping[bytes, Callable[[bytes, str], bytes]]
-"""For each key of a state row, a function of its data and a node name that returns the row's data for that node's copy.
+"""Maps a state row's key to a function `(data, node name)` that returns the row's data in that node's copy.
 
-Empty data drops the row.
+If the function returns empty data, the row is dropped.
 """
 
 MetaCheck = Callable[[StoreMeta, str], None]
@@ -41,7 +41,7 @@ class Transaction:
         log_first: log rows below this id are deleted; 0 deletes none.
         format_version: the store's new format; 0 keeps it.
         encryption: the new `StoreMeta.encryption`; empty keeps it.
-        ends_set_back: clears `StoreMeta.is_set_back`.
+        ends_set_back: whether to clear `StoreMeta.is_set_back`.
     """
 
     appended: list[Row] = field(default_factory=list)
@@ -60,7 +60,7 @@ class Transaction:
 
 
 class Snapshot(Protocol):
-    """The rows of a store after one commit."""
+    """A consistent view of a store's rows as of one commit."""
 
     def pages(self, table: Table) -> Iterator[Sequence[Row]]:
         """Yields all rows of a table in key order, a few hundred at a time.
@@ -88,7 +88,7 @@ class Backend(Protocol):
         ...
 
     def log_ids(self) -> range:
-        """Returns the ids that the log had at `open`."""
+        """Returns the range of log row ids at the time of `open`."""
         ...
 
     def snapshot(self) -> AbstractContextManager[Snapshot]:

@@ -57,7 +57,7 @@ class RowCodec:
         keys: empty for a store without encryption.
 
     Attributes:
-        key_id: of the key that encrypts; `PLAIN` if there is none.
+        key_id: id of the key that encrypts, or `PLAIN` if there is none.
     """
 
     def __init__(self, keys: StorageKeys) -> None:

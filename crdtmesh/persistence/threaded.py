@@ -161,7 +161,7 @@ class ThreadedStore:
                         raise CorruptRecord(f"log row {expected} expected, {row_id} found; restore a backup")
                     expected = row_id + 1
                     yield LogRecord(data)
-        # Only now, so that a store which does not load stays as it is.
+        # Wake the writer only after loading, so that a store which fails to load is left unchanged.
         self._queue.put(_Job(None, ()))
 
     def write(self, seq: int, records: Sequence[Record]) -> None:
@@ -244,7 +244,7 @@ class ThreadedStore:
         self._guarded(lambda: self._commit_jobs(jobs))
         error = None if self.failure is None else str(self.failure)
         if groups := [job.seq for job in jobs if job.seq is not None]:
-            # A failed transaction is answered with its first group, a successful one with its last.
+            # A failure is reported for the first group, and a success for the last; see `Completion`.
             self._completion(groups[0 if error else -1], error)
         for job in jobs:
             if job.done is not None:
@@ -311,7 +311,7 @@ class ThreadedStore:
                 return result
             time.sleep(RETRY_S)
             self._bound_backlog()
-            if self.failure is not None:  # `close` has given up
+            if self.failure is not None:  # `close` has stopped waiting
                 raise self.failure
 
     def _bound_backlog(self) -> None:

@@ -1,1 +1,1 @@
-"""An editor in a web page that all who open it share, on any node, with a third author in Python."""
+"""A collaborative editor in the browser that works across nodes, with an automated author written in Python."""

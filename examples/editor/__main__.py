@@ -1,11 +1,11 @@
-"""Serves the page, gives each visitor a ticket, and runs the third author.
+"""Serves the editor page, gives each visitor an access ticket, and runs the automated author.
 
     crdtmesh up
     npm install --prefix examples/editor
     python -m examples.editor
 
-Then open http://127.0.0.1:8000. With the HTTP addresses of several nodes behind the last command, pages take turns at
-them: `python -m examples.editor 127.0.0.1:9001 127.0.0.1:9002`.
+Then open http://127.0.0.1:8000. To spread the visitors over several nodes, pass their HTTP addresses: `python -m
+examples.editor 127.0.0.1:9001 127.0.0.1:9002`.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ FOLDER = Path(__file__).parent
 
 
 def application(client: Client, nodes: list[str]) -> web.Application:
-    """The page, and what it asks for."""
+    """Returns the web application that serves the page and its requests."""
     turns = itertools.cycle(nodes)
 
     async def visit(_: web.Request) -> web.Response:

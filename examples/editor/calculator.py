@@ -1,6 +1,6 @@
-"""A third author: answers lines like `=12*7` in a text that people write, with a cursor of its own.
+"""An automated author that evaluates lines such as `=12*7` in a shared text, and shows its own cursor.
 
-It speaks the protocol that editors speak, so to them it is one of them.
+It uses the same Yjs protocol as the browser editors, so they see it as another user.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ _PRODUCTS: Final[dict[str, Callable[[float, float], float]]] = {"*": operator.mu
 
 
 def evaluate(expression: str) -> str:
-    """What a sum comes to: `12*(3+4)` is `84`.
+    """Evaluates an arithmetic expression: `12*(3+4)` gives `84`.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the expression is invalid.
     """
     tokens = re.findall(r"[0-9.]+|[-+*/()]", expression)
 
@@ -60,9 +60,9 @@ def evaluate(expression: str) -> str:
 
 
 def answer(text: Text) -> int | None:
-    """Answers the first question that has none; where the answer ends, or None without a question.
+    """Inserts the result of the first unanswered expression. Returns the position after it, or None if there is none.
 
-    pycrdt counts bytes where a text is changed, and UTF-16 code units where a cursor stands.
+    pycrdt uses UTF-8 byte offsets for edits, but UTF-16 code units for cursors.
     """
     written = str(text)
     for question in QUESTION.finditer(written):
@@ -76,7 +76,7 @@ def answer(text: Text) -> int | None:
 
 
 class Channel:
-    """A WebSocket as pycrdt's provider wants it."""
+    """Adapts a WebSocket to the channel interface of pycrdt's provider."""
 
     def __init__(self, socket: ClientWebSocketResponse) -> None:
         self._socket = socket
@@ -90,7 +90,7 @@ class Channel:
         return await self.recv()
 
     async def recv(self) -> bytes:
-        """Likewise; ends when the connection does."""
+        """Returns the next message. Raises `StopAsyncIteration` when the connection ends."""
         message = await self._socket.receive()
         if message.type is not WSMsgType.BINARY:
             raise StopAsyncIteration
@@ -98,12 +98,12 @@ class Channel:
         return data
 
     async def send(self, message: bytes) -> None:
-        """Sends one."""
+        """Sends a message."""
         await self._socket.send_bytes(message)
 
 
 async def calculate(url: str) -> None:
-    """Takes part in a document until it is cancelled, also when its node goes and comes back."""
+    """Edits a document until cancelled, and reconnects if its node restarts."""
     doc: Doc[Any] = Doc()
     text = doc.get("body", type=Text)
     changed = asyncio.Event()
@@ -127,7 +127,7 @@ async def calculate(url: str) -> None:
 
 
 def show(awareness: Awareness, text: Text, place: int | None) -> None:
-    """Has editors show this author, and its cursor behind its last answer."""
+    """Publishes this author's presence, with its cursor after its last result."""
     state = dict(awareness.get_local_state() or {})
     state["user"] = {"name": "calculator", "color": "#5f3dc4", "colorLight": "#5f3dc433"}
     if place is not None:
@@ -137,7 +137,7 @@ def show(awareness: Awareness, text: Text, place: int | None) -> None:
 
 
 async def wait(changed: asyncio.Event) -> None:
-    """Returns when somebody has written, or when it is time to show up again."""
+    """Waits until the text changes or this author's presence must be renewed."""
     try:
         async with asyncio.timeout(PRESENCE_INTERVAL_S):
             await changed.wait()

@@ -66,7 +66,7 @@ class Connection(Protocol):
         ...
 
     def begin_snapshot(self) -> None:
-        """Begins a read-only transaction that sees one commit."""
+        """Begins a read-only transaction with a consistent snapshot."""
         ...
 
     def prepare_writer(self) -> None:

@@ -42,7 +42,7 @@ class StoreRow(NamedTuple):
 
     Attributes:
         pool: nodes of this pool may claim the store; empty if it belongs to a node with a stable name.
-        has_left: its node was no voter when it released the store.
+        has_left: its node was not a voter when it released the store.
         holder: empty if the last holder has released the store.
     """
 

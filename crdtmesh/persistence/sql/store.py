@@ -52,9 +52,10 @@ class SqlOptions:
     Attributes:
         node: the node's name. With a pool it only names a store that has to be created.
         password: returns the password. It is called for each connection, so a changed password needs no restart.
-        pool: claim any store of this pool that nobody holds; empty to open the store of `node`.
+        pool: if set, claim any unheld store of this pool. If empty, open the store of `node`.
         keys: storage keys; with none, rows are not encrypted.
-        last_position: what an earlier run recorded elsewhere. A store with fewer commits was set back.
+        last_position: the position that an earlier run saved outside the database. If the store has fewer commits, it
+            was set back.
         rewritten: see `ThreadedStore`.
     """
 
@@ -216,7 +217,7 @@ class _SqlBackend:
         self._call(attempt)
 
     def _require_commits(self, connection: Connection, commits: int) -> None:
-        """After a failed fence: raises `StoreLost` unless this process holds the store with this many commits."""
+        """Called after the fence did not match. Raises `StoreLost` unless we hold the store with this many commits."""
         url = self._options.url
         row = next(iter(leases.select(connection, "id = %s", self.store)), None)
         if row is not None and (row.holder, row.commits) == (self._holder, commits):
