@@ -28,7 +28,7 @@ class Admission:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._config = kernel.config
-        self._tell_again_ns = 0
+        self._next_report_ns = 0
         self._networks = tuple(ipaddress.ip_network(network) for network in kernel.config.networks_allowed)
 
     def allows_alive(self, claim: Alive, endpoint: Endpoint, known: Member | None, source: Endpoint) -> bool:
@@ -61,8 +61,8 @@ class Admission:
         """
         kernel = self._kernel
         kernel.emit(NameConflict(claim.node, known.endpoint, endpoint))
-        if known.is_present and kernel.now_ns >= self._tell_again_ns:
-            self._tell_again_ns = kernel.now_ns + to_ns(self._config.probe_interval_s)
+        if known.is_present and kernel.now_ns >= self._next_report_ns:
+            self._next_report_ns = kernel.now_ns + to_ns(self._config.probe_interval_s)
             kernel.send(known.endpoint, [encode(claim)])
 
     def allows_accusation(self, claim: Suspect | Dead, known: Member, source: Endpoint) -> bool:

@@ -51,7 +51,7 @@ from gossip.transport.sockets import SocketTransport
 _LOG = logging.getLogger("gossip.agent")
 
 
-class _Answers:
+class _Responses:
     """Collects the responses to one query."""
 
     def __init__(self, asked: set[str]) -> None:
@@ -86,7 +86,7 @@ class Agent:
         self._candidates = Candidates()
         self._seeds = Seeds(config.join, on_unresolved=lambda *failed: self._on_event(JoinFinished(*failed)))
         self._streams: set[EventStream] = set()
-        self._queries: dict[QueryId, _Answers] = {}
+        self._queries: dict[QueryId, _Responses] = {}
         self._joins: dict[Endpoint, list[asyncio.Future[str | None]]] = {}
         self._left: asyncio.Future[bool] | None = None
         self._is_closed = False
@@ -363,7 +363,7 @@ class Agent:
         timeout_ns = None if timeout_s is None else to_ns(timeout_s)
         query = serf.query(name, payload, filters=items, timeout_ns=timeout_ns, now_ns=driver.now_ns())
         present = {m.name for m in serf.members() if m.is_present and m.name != serf.local.name}
-        answers = self._queries[query] = _Answers(set(nodes) or set(present))
+        answers = self._queries[query] = _Responses(set(nodes) or set(present))
         if not answers.missing:
             answers.is_over.set()
         driver.flush()

@@ -44,7 +44,7 @@ class Disseminator:
     def on_gossip(self) -> None:
         """Sends a packet of queued updates to each of a few random members."""
         kernel = self._kernel
-        for member in kernel.members.sample(kernel.config.gossip_nodes, self._wants_news):
+        for member in kernel.members.sample(kernel.config.gossip_nodes, self._should_gossip_to):
             if not kernel.send_updates(member):
                 break
         if (kernel.updates or kernel.user_messages) and len(kernel.members) > 1:
@@ -52,7 +52,7 @@ class Disseminator:
         kernel.user_messages.take_finished()
         self._finished(kernel.updates.take_finished())
 
-    def _wants_news(self, member: Member) -> bool:
+    def _should_gossip_to(self, member: Member) -> bool:
         """Whether to gossip to a member: other running members, and recently dead ones so that they can refute."""
         if member.state is MemberState.DEAD:
             return self._kernel.now_ns - member.changed_ns < self._to_the_dead_ns
@@ -79,11 +79,11 @@ class Synchronizer:
     def on_period(self) -> None:
         """Runs the periodic exchange. The interval grows with the cluster, because each exchange is larger."""
         kernel = self._kernel
-        self.with_anyone()
+        self.exchange_with_random_member()
         interval_ns = self._interval_ns * push_pull_scale(len(kernel.members))
         kernel.timers.arm((TimerKind.PUSH_PULL, None), kernel.now_ns + interval_ns)
 
-    def with_anyone(self) -> None:
+    def exchange_with_random_member(self) -> None:
         """Starts an exchange with one random live member."""
         for member in self._kernel.members.sample(1, self._kernel.is_other_alive):
             self._exchange(member.endpoint)

@@ -140,7 +140,7 @@ class Exchanges:
     def closed(self, stream: StreamId, error: str | None) -> None:
         """Handles a connection that ended or could not be established."""
         if stream in self._streams:
-            self._end(stream, error or "closed without an answer", tell_driver=False)
+            self._end(stream, error or "closed without an answer", notify_driver=False)
 
     def on_timeout(self, stream: StreamId) -> None:
         """Closes a stream that exceeded its timeout."""
@@ -193,12 +193,12 @@ class Exchanges:
         data = seal_stream(message, self._kernel.layers, is_dialler=False)
         self._kernel.outgoing.append(SendStream(stream, data))
 
-    def _end(self, stream: StreamId, error: str | None, *, tell_driver: bool = True) -> None:
+    def _end(self, stream: StreamId, error: str | None, *, notify_driver: bool = True) -> None:
         entry = self._streams.pop(stream)
         self._kernel.timers.cancel((TimerKind.STREAM, stream))
         self._inbound -= entry.purpose is Purpose.INBOUND
         self._inbound_size_bytes -= entry.size_bytes
-        if tell_driver:
+        if notify_driver:
             self._kernel.outgoing.append(CloseStream(stream))
         if entry.purpose is Purpose.JOIN:
             self._kernel.emit(JoinFinished(entry.peer, error))

@@ -93,7 +93,7 @@ def host_of(address: bytes) -> str:
     raise DecodeError(RejectReason.MALFORMED, f"expected an address of 4 or 16 bytes, got {len(address)}")
 
 
-def as_told(endpoint: Endpoint) -> Endpoint:
+def canonical_endpoint(endpoint: Endpoint) -> Endpoint:
     """Returns an endpoint in the canonical spelling that peers derive from the wire, which matters for IPv6.
 
     Raises:

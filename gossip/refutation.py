@@ -33,7 +33,7 @@ class Refuter:
         """Queues an alive message with this node's current entry."""
         self._disseminator.spread(self._kernel.local.announcement())
 
-    def begin_again(self) -> None:
+    def on_moved(self) -> None:
         """Announces this node after an address change.
 
         The old address holds the name until it is declared dead, so a table exchange is scheduled too.
@@ -74,7 +74,7 @@ class Refuter:
         self.announce()
         self._kernel.emit(Refuted(raised))
 
-    def on_turn(self) -> None:
+    def on_deferred(self) -> None:
         """Sends the refutation that the rate limit deferred, if it is still needed."""
         owed, self._owed = self._owed, None
         if owed is not None and owed >= self._kernel.local.incarnation:

@@ -214,7 +214,7 @@ class Rules:
     def merge(self, table: PushPull, peer: Endpoint) -> str | None:
         """Applies a peer's table as claims. Returns None, or the reason if the whole table was rejected."""
         news = [state for state in table.states if not self._is_known(state)]
-        if len(news) == len(table.states) and not self._speak_with_any(news):
+        if len(news) == len(table.states) and not self._has_compatible_member(news):
             self._kernel.reject(RejectReason.VERSION, peer, "no member of the peer's table has compatible versions")
             return "no member there has versions compatible with ours; compare the versions option of both clusters"
         for claim in claims_in(news, receiver=self._name):
@@ -234,7 +234,7 @@ class Rules:
         member = self._members.get(state.node)
         return member is not None and member.entry is state and state.state is not MemberState.SUSPECT
 
-    def _speak_with_any(self, states: Iterable[NodeState]) -> bool:
+    def _has_compatible_member(self, states: Iterable[NodeState]) -> bool:
         """Whether a table has a live member with compatible versions, or has no live member at all."""
         alive = [state for state in states if state.state is MemberState.ALIVE]
         return not alive or any(are_compatible(self._config.versions.wire, state.versions) for state in alive)

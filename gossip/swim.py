@@ -33,7 +33,7 @@ from gossip.identity import (
     Endpoint,
     NodeName,
     address_of,
-    as_told,
+    canonical_endpoint,
     check_meta,
     check_name,
 )
@@ -116,7 +116,7 @@ class Swim:
         self._members.put(
             Member(
                 name=self._name,
-                endpoint=as_told(endpoint),
+                endpoint=canonical_endpoint(endpoint),
                 address=address_of(endpoint.host),
                 incarnation=1,
                 state=MemberState.ALIVE,
@@ -227,7 +227,7 @@ class Swim:
         local = self._kernel.local
         self._members.put(replace(local, state=MemberState.LEFT, changed_ns=now_ns))
         notice = Dead(local.incarnation, self._name, self._name)
-        if not self._has_company():
+        if not self._has_other_members():
             self._kernel.emit(LeaveFinished(is_complete=True))
             return
         self._leave_ticket = self._disseminator.spread(notice)
@@ -261,13 +261,13 @@ class Swim:
     def move(self, endpoint: Endpoint, *, now_ns: int) -> None:
         """Changes this node's address. Other members treat this like a restart at the new address."""
         self._kernel.now_ns = now_ns
-        old, endpoint = self._kernel.local, as_told(endpoint)
+        old, endpoint = self._kernel.local, canonical_endpoint(endpoint)
         if endpoint == old.endpoint or self._refuter.is_leaving:
             return
         self._members.put(
             replace(old, endpoint=endpoint, address=address_of(endpoint.host), incarnation=old.incarnation + 1)
         )
-        self._refuter.begin_again()
+        self._refuter.on_moved()
 
     def set_state(self, state: Callable[[], bytes]) -> None:
         """Sets the application state that is sent with each push/pull. Peers receive it as a `UserState`."""
@@ -349,18 +349,18 @@ class Swim:
             TimerKind.GOSSIP: lambda _, __: self._disseminator.on_gossip(),
             TimerKind.PUSH_PULL: lambda _, __: self._synchronizer.on_period(),
             TimerKind.RECONNECT: lambda _, __: self._synchronizer.on_reconnect(),
-            TimerKind.CONFLICT: lambda _, __: self._synchronizer.with_anyone(),
+            TimerKind.CONFLICT: lambda _, __: self._synchronizer.exchange_with_random_member(),
             TimerKind.STREAM: lambda stream, _: self._exchanges.on_timeout(stream),
-            TimerKind.REFUTE: lambda _, __: self._refuter.on_turn(),
+            TimerKind.REFUTE: lambda _, __: self._refuter.on_deferred(),
             TimerKind.LEAVE: lambda _, __: self._end_leave(is_complete=False),
         }
 
     def _on_updates_sent(self, finished: list[Ticket]) -> None:
         # The leave is also complete if all other members have left in the meantime.
-        if self._leave_ticket is not None and (self._leave_ticket in finished or not self._has_company()):
+        if self._leave_ticket is not None and (self._leave_ticket in finished or not self._has_other_members()):
             self._end_leave(is_complete=True)
 
-    def _has_company(self) -> bool:
+    def _has_other_members(self) -> bool:
         return any(m.is_present and m.name != self._name for m in self._members)
 
     def _end_leave(self, *, is_complete: bool) -> None:

@@ -36,10 +36,10 @@ async def dial(protocol: Callable[[], P], host: str, port: int, *, timeout_s: fl
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(timeout_s):
         connected = await _connected(loop, host, port)
-    return await asyncio.shield(loop.create_task(_handed_over(loop, protocol, connected)))
+    return await asyncio.shield(loop.create_task(_attach_protocol(loop, protocol, connected)))
 
 
-async def _handed_over(loop: asyncio.AbstractEventLoop, protocol: Callable[[], P], connected: socket.socket) -> P:
+async def _attach_protocol(loop: asyncio.AbstractEventLoop, protocol: Callable[[], P], connected: socket.socket) -> P:
     _, made = await loop.create_connection(protocol, sock=connected)
     return made
 

@@ -105,7 +105,7 @@ class LinkManager:
         self._is_closing = False
         self._all_gone = asyncio.Event()
         self._log_limit = RateLimit(_LOGS_PER_S)
-        self._is_news = RepeatFilter()
+        self._is_not_repeated = RepeatFilter()
 
     # --- lifecycle
 
@@ -230,9 +230,9 @@ class LinkManager:
 
     def secured(self, connection: Connection) -> None:
         """Refuses a TLS peer that is not a node of this cluster, or is not the node that was dialled."""
-        stranger = self._security.stranger(connection.channel, dialled=connection.peer_name)
-        if stranger is not None:
-            connection.session.refuse(stranger)
+        refusal = self._security.certificate_refusal(connection.channel, dialled=connection.peer_name)
+        if refusal is not None:
+            connection.session.refuse(refusal)
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
         """Admits, parks or refuses an accepted connection that sent a valid hello."""
@@ -255,7 +255,7 @@ class LinkManager:
         if connection.session.dials:
             if self._is_unproven(connection, peer):
                 return
-            refusal = self._judge_answer(connection, peer, record)
+            refusal = self._judge_response(connection, peer, record)
             if refusal is not None:
                 self._end(connection, *refusal)
                 return
@@ -375,10 +375,10 @@ class LinkManager:
             self._end(connection, CloseReason.NOT_YET, objection)
             return
         self._abandon_dial(record, CloseReason.DUPLICATE)
-        connection.session.admit(now_ns=self._clock_ns(), local=self._introduced())
+        connection.session.admit(now_ns=self._clock_ns(), local=self._current_identity())
         connection.pump()
 
-    def _introduced(self) -> LinkIdentity:
+    def _current_identity(self) -> LinkIdentity:
         """Returns this node's identity with its current capabilities."""
         return replace(self._identity, capabilities=tuple(self.greeter.capabilities()))
 
@@ -405,7 +405,7 @@ class LinkManager:
         self.counters.dials += 1
         session = LinkSession(
             self._options,
-            self._introduced(),
+            self._current_identity(),
             dials=True,
             now_ns=self._clock_ns(),
             expected_node=record.name,
@@ -430,7 +430,7 @@ class LinkManager:
                 self._dial_later(record)
                 self._judge_waiting()
 
-    def _judge_answer(
+    def _judge_response(
         self, connection: Connection, peer: LinkIdentity, record: LinkedPeer | None
     ) -> tuple[CloseReason, str] | None:
         """Returns the reason for closing a dialled connection after the peer's hello, or None to keep it."""
@@ -487,7 +487,7 @@ class LinkManager:
         connection.abort()
 
     def _log_closed(self, connection: Connection, closed: Closed) -> None:
-        is_loud = closed.reason not in _QUIET_REASONS and self._is_news(connection.peer_host, closed.detail)
+        is_loud = closed.reason not in _QUIET_REASONS and self._is_not_repeated(connection.peer_host, closed.detail)
         self._log(
             logging.WARNING if is_loud else logging.DEBUG,
             "link.closed",

@@ -37,7 +37,7 @@ class LinkSecurity(Protocol):
     def channel(self, *, dials: bool) -> TlsChannel | None:
         """Returns the TLS channel for a new connection, or None for plain TCP."""
 
-    def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
+    def certificate_refusal(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
         """Returns why a channel's peer must be rejected before its hello is read, or None to accept it.
 
         Args:
@@ -55,7 +55,7 @@ class PlainLinks:
         """Returns None, which selects plain TCP."""
         return None
 
-    def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
+    def certificate_refusal(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
         """Accepts every peer."""
         return None
 

@@ -129,7 +129,7 @@ class TlsLinks:
         """A channel for a new connection."""
         return TlsChannel(self._contexts[dials], dials=dials)
 
-    def stranger(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
+    def certificate_refusal(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
         """Returns why a channel's peer is not a node of this cluster or not the dialled node, or None if it is."""
         peer = channel.peer if channel is not None else None
         if peer is None:

@@ -45,14 +45,14 @@ def in_use(chosen: Sequence[str], adapters: Iterable[ifaddr.Adapter] | None = No
     networks: list[Network] = []
     for adapter in ifaddr.get_adapters() if adapters is None else adapters:
         own = [ipaddress.ip_interface(f"{_text(ip)}/{ip.network_prefix}") for ip in adapter.ips]
-        found = [each for each in chosen if _is_on(each, own)] if chosen else _speakers(own)
+        found = [each for each in chosen if _is_on(each, own)] if chosen else _sender_addresses(own)
         if found:
             senders.update(dict.fromkeys(found, adapter.index or 0))
             networks += [each.network for each in own if not _is_scoped(each)]
     return Interfaces(senders, tuple(networks))
 
 
-def _speakers(own: Sequence[ipaddress.IPv4Interface | ipaddress.IPv6Interface]) -> list[str]:
+def _sender_addresses(own: Sequence[ipaddress.IPv4Interface | ipaddress.IPv6Interface]) -> list[str]:
     """Returns an interface's first usable address of each family. On loopback, only IPv4 supports multicast."""
     usable = [each for each in own if each.version == 4 or not (_is_scoped(each) or each.is_loopback)]
     first = {each.version: str(each.ip) for each in reversed(usable)}

@@ -72,10 +72,10 @@ class MdnsDiscovery:
         self._lookups: set[asyncio.Task[None]] = set()
         self._waiting: dict[str, None] = {}
         self._used = Interfaces({}, ())
-        self._follower: asyncio.Task[None] | None = None
+        self._interface_task: asyncio.Task[None] | None = None
         self._announcement: Announcement | None = None
         self._on_candidate: OnCandidate = lambda endpoint: None
-        self._has_told_of_versions = False
+        self._has_warned_of_versions = False
         self.trouble: str | None = None
         """The reason why nodes on other machines currently cannot be discovered, or None."""
 
@@ -99,12 +99,12 @@ class MdnsDiscovery:
             ) from error
         self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, self._type, handlers=[self._on_change])
         self._registration = self._loop.create_task(self._register(self._zeroconf, announcement))
-        self._follower = self._loop.create_task(self._follow(self._zeroconf))
+        self._interface_task = self._loop.create_task(self._track_interfaces(self._zeroconf))
 
     async def close(self) -> None:
         """Withdraws the registration and stops browsing. Idempotent."""
-        tasks = [*self._lookups, *(task for task in (self._registration, self._follower) if task)]
-        self._lookups, self._registration, self._follower = set(), None, None
+        tasks = [*self._lookups, *(task for task in (self._registration, self._interface_task) if task)]
+        self._lookups, self._registration, self._interface_task = set(), None, None
         self._waiting.clear()
         for task in tasks:
             task.cancel()
@@ -118,7 +118,7 @@ class MdnsDiscovery:
                 await zeroconf.async_unregister_all_services()
             await zeroconf.async_close()
 
-    async def _follow(self, zeroconf: "AsyncZeroconf") -> None:
+    async def _track_interfaces(self, zeroconf: "AsyncZeroconf") -> None:
         """Periodically updates the multicast sockets to match the current interfaces."""
         from zeroconf import Error
 
@@ -132,12 +132,12 @@ class MdnsDiscovery:
                     await zeroconf.async_update_interfaces(kept)
                 self._used = used
                 await zeroconf.async_update_interfaces(list(used.senders))
-                self._note_trouble({str(sender.sock_name[0]) for sender in zeroconf.zeroconf.engine.senders})
+                self._update_trouble({str(sender.sock_name[0]) for sender in zeroconf.zeroconf.engine.senders})
             except (Error, OSError, RuntimeError) as error:  # an interface disappeared, or no file descriptor is free
                 _LOG.debug("discovery.interfaces error=%r", error)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
 
-    def _note_trouble(self, senders: set[str]) -> None:
+    def _update_trouble(self, senders: set[str]) -> None:
         own = self._announcement
         is_mute = not any(is_beyond(sender) for sender in senders)
         before, self.trouble = self.trouble, None
@@ -210,8 +210,8 @@ class MdnsDiscovery:
         own_version = ipaddress.ip_address(own.endpoint.host).version
         hosts = [host for host in info.parsed_addresses() if self._is_local(host)]
         usable = [host for host in hosts if ipaddress.ip_address(host).version == own_version]
-        if hosts and not usable and not self._has_told_of_versions:
-            self._has_told_of_versions = True
+        if hosts and not usable and not self._has_warned_of_versions:
+            self._has_warned_of_versions = True
             _LOG.warning(
                 "discovery.other_ip_version own=%s found=%s name=%.64r", own.endpoint.host, hosts[0], info.name
             )

@@ -46,66 +46,66 @@ class MemberStatuses:
         self._name = name
         self._clock = clock
         self._members_max = members_max
-        self._standings: dict[NodeName, _MemberStatus] = {name: _MemberStatus(Status.ALIVE, 0)}
+        self._statuses: dict[NodeName, _MemberStatus] = {name: _MemberStatus(Status.ALIVE, 0)}
         self._waiting: dict[NodeName, tuple[Intent, int]] = {}
 
     def status(self, name: NodeName) -> Status | None:
         """The status of a member; None if it is not known."""
-        standing = self._standings.get(name)
-        return None if standing is None else standing.status
+        entry = self._statuses.get(name)
+        return None if entry is None else entry.status
 
     def times(self) -> dict[NodeName, int]:
         """The time of the last intent of each member."""
-        return {name: standing.time for name, standing in self._standings.items()}
+        return {name: entry.time for name, entry in self._statuses.items()}
 
     def left(self) -> tuple[NodeName, ...]:
         """Members that left or are leaving."""
         gone = (Status.LEFT, Status.LEAVING)
-        return tuple(name for name, standing in self._standings.items() if standing.status in gone)
+        return tuple(name for name, entry in self._statuses.items() if entry.status in gone)
 
     def set_own(self, status: Status, time: int) -> None:
         """Sets this node's own status."""
-        self._standings[self._name] = _MemberStatus(status, time)
+        self._statuses[self._name] = _MemberStatus(status, time)
 
     def on_present(self, name: NodeName, *, now_ns: int) -> None:
         """Marks a member as alive after SWIM reported its join, and applies any buffered intent."""
-        standing = self._standings.pop(name, None)
-        standing = _MemberStatus(Status.ALIVE, 0) if standing is None else _MemberStatus(Status.ALIVE, standing.time)
+        entry = self._statuses.pop(name, None)
+        entry = _MemberStatus(Status.ALIVE, 0) if entry is None else _MemberStatus(Status.ALIVE, entry.time)
         self._make_room()
-        self._standings[name] = standing
+        self._statuses[name] = entry
         waiting = self._waiting.pop(name, None)
         if waiting is not None and now_ns - waiting[1] < INTENT_LIFE_NS:
-            self._apply(standing, waiting[0])
+            self._apply(entry, waiting[0])
 
     def on_gone(self, name: NodeName) -> None:
         """Marks a member that SWIM reported gone: as left if it had announced that, otherwise as failed."""
-        standing = self._standings.get(name)
-        if standing is not None:
-            standing.status = Status.LEFT if standing.status is Status.LEAVING else Status.FAILED
+        entry = self._statuses.get(name)
+        if entry is not None:
+            entry.status = Status.LEFT if entry.status is Status.LEAVING else Status.FAILED
 
     def on_intent(self, intent: Intent, *, now_ns: int) -> bool:
         """Applies an intent about another node. Returns True if it is new and should be rebroadcast."""
         self._clock.witness(intent.time)
-        standing = self._standings.get(intent.node)
-        if standing is None:
+        entry = self._statuses.get(intent.node)
+        if entry is None:
             return self._keep(intent, now_ns)
-        if intent.time <= standing.time:
+        if intent.time <= entry.time:
             return False
-        self._apply(standing, intent)
-        if intent.is_prune and standing.status is Status.LEFT:
-            del self._standings[intent.node]
+        self._apply(entry, intent)
+        if intent.is_prune and entry.status is Status.LEFT:
+            del self._statuses[intent.node]
         return True
 
-    def _apply(self, standing: _MemberStatus, intent: Intent) -> None:
-        if intent.time <= standing.time:
+    def _apply(self, entry: _MemberStatus, intent: Intent) -> None:
+        if intent.time <= entry.time:
             return
-        standing.time = intent.time
+        entry.time = intent.time
         if not intent.is_leave:
-            standing.status = Status.ALIVE if standing.status is Status.LEAVING else standing.status
-        elif standing.status is Status.ALIVE:
-            standing.status = Status.LEAVING
-        elif standing.status is Status.FAILED:
-            standing.status = Status.LEFT
+            entry.status = Status.ALIVE if entry.status is Status.LEAVING else entry.status
+        elif entry.status is Status.ALIVE:
+            entry.status = Status.LEAVING
+        elif entry.status is Status.FAILED:
+            entry.status = Status.LEFT
 
     def _keep(self, intent: Intent, now_ns: int) -> bool:
         known = self._waiting.get(intent.node)
@@ -119,9 +119,9 @@ class MemberStatuses:
         return True
 
     def _make_room(self) -> None:
-        if len(self._standings) < self._members_max:
+        if len(self._statuses) < self._members_max:
             return
-        gone = (n for n, s in self._standings.items() if s.status in (Status.LEFT, Status.FAILED) and n != self._name)
+        gone = (n for n, s in self._statuses.items() if s.status in (Status.LEFT, Status.FAILED) and n != self._name)
         oldest = next(gone, None)
         if oldest is not None:
-            del self._standings[oldest]
+            del self._statuses[oldest]

@@ -98,8 +98,8 @@ class Serf:
         self._is_leaving = False
         self._has_caught_up = False
         self._leave_ticket: Ticket | None = None
-        self._standings = MemberStatuses(swim.local.name, self._clock, members_max=swim_config.members_max)
-        self._queries = Queries(swim, config, swim_config, standings=self._standings, emit=self._events.append)
+        self._statuses = MemberStatuses(swim.local.name, self._clock, members_max=swim_config.members_max)
+        self._queries = Queries(swim, config, swim_config, statuses=self._statuses, emit=self._events.append)
         self._vivaldi = Vivaldi(rng, members_max=swim_config.members_max)
         self._gone = Tombstones(life_ns=to_ns(swim_config.reconnect_timeout_s), members_max=swim_config.members_max)
         swim.set_state(self._state)
@@ -129,7 +129,7 @@ class Serf:
 
     def status(self, name: str) -> Status | None:
         """The status that Serf's own tools would show of a member; None if it is not known."""
-        return self._standings.status(NodeName(name))
+        return self._statuses.status(NodeName(name))
 
     @property
     def coordinate(self) -> Coordinate:
@@ -146,7 +146,7 @@ class Serf:
     def receive(self, datagram: bytes, source: Endpoint, *, now_ns: int) -> None:
         """Processes one received datagram."""
         self._swim.receive(datagram, source, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def accept_stream(self, source: Endpoint, *, now_ns: int) -> StreamId | None:
         """Returns a stream id for an inbound connection, or None if there are too many and it must be closed."""
@@ -155,17 +155,17 @@ class Serf:
     def receive_stream(self, stream: StreamId, data: bytes, *, now_ns: int) -> None:
         """Processes a chunk received on a stream."""
         self._swim.receive_stream(stream, data, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def close_stream(self, stream: StreamId, *, error: str | None = None, now_ns: int) -> None:
         """Reports that the peer closed a stream, or that it could not be opened."""
         self._swim.close_stream(stream, error=error, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def tick(self, *, now_ns: int) -> None:
         """Does everything that is due at or before now."""
         self._swim.tick(now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
         self._gone.expire(now_ns=now_ns)
         while (due := self._timers.pop_due(now_ns)) is not None:
             query = due[0]
@@ -194,7 +194,7 @@ class Serf:
     def join(self, endpoints: Sequence[Endpoint], *, now_ns: int) -> None:
         """Contacts nodes of the cluster, and emits a `JoinFinished` for each."""
         self._swim.join(endpoints, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def leave(self, *, now_ns: int) -> None:
         """Leaves gracefully: gossips a leave intent, then SWIM's leave message, and then emits `LeaveFinished`."""
@@ -203,7 +203,7 @@ class Serf:
         # Marked before anything is sent: an echo of our own intent would look like an accusation and be refuted.
         self._is_leaving = True
         intent = Intent(True, self._clock.increment(), self.local.name)
-        self._standings.set_own(Status.LEAVING, intent.time)
+        self._statuses.set_own(Status.LEAVING, intent.time)
         if any(member.is_present and member.name != self.local.name for member in self.members()):
             self._leave_ticket = self._swim.broadcast(encode(intent), now_ns=now_ns)
             self._timers.arm(None, now_ns + to_ns(self._config.leave_timeout_s))
@@ -222,17 +222,17 @@ class Serf:
     def set_meta(self, meta: bytes, *, now_ns: int) -> None:
         """Announces new metadata; see `Swim.set_meta`."""
         self._swim.set_meta(meta, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def announce_anew(self, *, now_ns: int) -> None:
         """Announces this node once more; see `Swim.announce_anew`."""
         self._swim.announce_anew(now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def move(self, endpoint: Endpoint, *, now_ns: int) -> None:
         """Announces another address; see `Swim.move`."""
         self._swim.move(endpoint, now_ns=now_ns)
-        self._digest(now_ns)
+        self._handle_swim_events(now_ns)
 
     def set_state(self, state: Callable[[], bytes]) -> None:
         """Sets the state that is sent with this node's table, in addition to the layer's own; Serf agents skip it."""
@@ -294,7 +294,7 @@ class Serf:
 
     # --- events from SWIM
 
-    def _digest(self, now_ns: int) -> None:
+    def _handle_swim_events(self, now_ns: int) -> None:
         """Handles SWIM's events until none are left. Handling an event may produce more."""
         while events := self._swim.take_events():
             for event in events:
@@ -317,10 +317,10 @@ class Serf:
                 self._on_state(payload, now_ns, is_join=is_join)
                 return
             case MemberEvent(MemberChange.JOINED, member, _):
-                self._standings.on_present(member.name, now_ns=now_ns)
+                self._statuses.on_present(member.name, now_ns=now_ns)
                 self._gone.remove(member.name)
             case MemberEvent(change, member, _) if change in _GONE:
-                self._standings.on_gone(member.name)
+                self._statuses.on_gone(member.name)
                 self._gone.add(member)
                 self._vivaldi.forget(member.name)
             case ProbeFinished(target, _, duration_ns, payload) if payload:
@@ -337,7 +337,7 @@ class Serf:
         except DecodeError as error:
             self._events.append(PacketRejected(error.reason, None, str(error)))
             return
-        if not isinstance(message, RelayMessage | ResponseMessage) and not self._is_timely(message):
+        if not isinstance(message, RelayMessage | ResponseMessage) and not self._has_plausible_time(message):
             return
         match message:
             case Intent():
@@ -355,7 +355,7 @@ class Serf:
         if is_news:
             self._spread(data, now_ns)
 
-    def _is_timely(self, message: Intent | EventMessage | QueryMessage) -> bool:
+    def _has_plausible_time(self, message: Intent | EventMessage | QueryMessage) -> bool:
         """Whether a message's Lamport time is plausible. A time far ahead would make honest messages look stale."""
         match message:
             case Intent():
@@ -379,18 +379,18 @@ class Serf:
 
     def _on_intent(self, intent: Intent, now_ns: int) -> bool:
         if intent.node != self.local.name:
-            is_news = self._standings.on_intent(intent, now_ns=now_ns)
+            is_news = self._statuses.on_intent(intent, now_ns=now_ns)
             if is_news and intent.is_leave:
                 self._on_departure(intent.node)
             return is_news
         self._clock.witness(intent.time)
-        if intent.is_leave and not self._is_leaving and intent.time > self._standings.times()[self.local.name]:
+        if intent.is_leave and not self._is_leaving and intent.time > self._statuses.times()[self.local.name]:
             self._announce_join(now_ns)
         return False
 
     def _on_departure(self, name: NodeName) -> None:
         """Handles another member's leave intent. If that member is already gone, reconnect attempts stop."""
-        status = self._standings.status(name)
+        status = self._statuses.status(name)
         if status is None:
             self._gone.remove(name)
         elif status is Status.LEFT:
@@ -401,7 +401,7 @@ class Serf:
 
     def _announce_join(self, now_ns: int) -> None:
         intent = Intent(False, self._clock.increment(), self.local.name)
-        self._standings.set_own(Status.ALIVE, intent.time)
+        self._statuses.set_own(Status.ALIVE, intent.time)
         self._swim.broadcast(encode(intent), key=_JOIN_KEY, now_ns=now_ns)
 
     def _on_user_event(self, message: EventMessage) -> bool:
@@ -424,8 +424,8 @@ class Serf:
             time=self._clock.time,
             event_time=self._event_clock.time,
             query_time=self._queries.clock.time,
-            statuses=self._standings.times(),
-            left=self._standings.left(),
+            statuses=self._statuses.times(),
+            left=self._statuses.left(),
             events=tuple(EventMessage(time, name, payload) for time, (name, payload) in self._ring.items()),
             extra=self._extra(),
         )
@@ -443,10 +443,10 @@ class Serf:
         intents = [Intent(True, state.statuses.get(name, 0) + 1, name) for name in state.left]
         intents += [Intent(False, time, name) for name, time in state.statuses.items() if name not in left]
         for intent in intents:
-            if self._is_timely(intent):
+            if self._has_plausible_time(intent):
                 self._on_intent(intent, now_ns)
         for event in state.events:
-            if self._is_timely(event):
+            if self._has_plausible_time(event):
                 self._on_user_event(event)
         if state.extra:
             self._events.append(UserState(state.extra))

@@ -44,13 +44,13 @@ class Queries:
         config: SerfConfig,
         swim_config: SwimConfig,
         *,
-        standings: MemberStatuses,
+        statuses: MemberStatuses,
         emit: Callable[[Event], None],
     ) -> None:
         self._swim = swim
         self._config = config
         self._swim_config = swim_config
-        self._standings = standings
+        self._statuses = statuses
         self._emit = emit
         self._ring: Ring[int] = Ring()
         self._pending: dict[QueryId, _Pending] = {}
@@ -170,7 +170,7 @@ class Queries:
         if name == self._swim.local.name:
             return None
         member = self._swim.member(name)
-        body = None if member is None else _member_body(member, self._standings)
+        body = None if member is None else _member_body(member, self._statuses)
         return bytes((SerfType.CONFLICT_RESPONSE,)) + pack(body)
 
     def respond(self, query: Query, payload: bytes, *, now_ns: int) -> bool:
@@ -226,7 +226,7 @@ def check_size(what: str, data: bytes, maximum: int) -> None:
         raise BroadcastTooLarge(f"the {what} takes {len(data)} bytes, at most {maximum} are allowed; send less")
 
 
-def _member_body(member: Member, standings: MemberStatuses) -> dict[str, object]:
+def _member_body(member: Member, statuses: MemberStatuses) -> dict[str, object]:
     versions = member.versions.ljust(6, b"\0")
     return {
         "Addr": member.address,
@@ -238,6 +238,6 @@ def _member_body(member: Member, standings: MemberStatuses) -> dict[str, object]
         "ProtocolCur": versions[2],
         "ProtocolMax": versions[1],
         "ProtocolMin": versions[0],
-        "Status": int(standings.status(member.name) or 0),
+        "Status": int(statuses.status(member.name) or 0),
         "Tags": dict(sorted(member.tags.items())),
     }

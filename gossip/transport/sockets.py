@@ -10,7 +10,7 @@ from gossip.transport.base import Receiver
 from gossip.transport.tcp import TcpStreams
 from gossip.transport.udp import UdpSocket
 
-_PORT_TRIES = 16
+_BIND_ATTEMPTS = 16
 
 
 class SocketTransport:
@@ -78,7 +78,7 @@ class SocketTransport:
 
 def _bind_both(bind: Endpoint) -> tuple[socket.socket, socket.socket]:
     """A listening TCP socket and a UDP socket on one port."""
-    for attempt in range(_PORT_TRIES):
+    for attempt in range(_BIND_ATTEMPTS):
         tcp = _bind(bind, socket.SOCK_STREAM)
         port = tcp.getsockname()[1]
         try:
@@ -86,7 +86,7 @@ def _bind_both(bind: Endpoint) -> tuple[socket.socket, socket.socket]:
         except PortTaken:
             # The port that the kernel chose for TCP may be in use for UDP. Retry, unless the port was specified.
             tcp.close()
-            if bind.port or attempt == _PORT_TRIES - 1:
+            if bind.port or attempt == _BIND_ATTEMPTS - 1:
                 raise
         except BaseException:
             tcp.close()

@@ -15,7 +15,7 @@ from gossip.swim import Swim
 
 SECOND = 1_000_000_000
 HOME = Endpoint("10.0.0.1", 7946)
-STRANGER = Endpoint("192.0.2.66", 53)
+NON_MEMBER = Endpoint("192.0.2.66", 53)
 VERSIONS = bytes([1, 5, 2, 2, 5, 4])
 
 
@@ -202,10 +202,10 @@ def test_a_stream_answer_saves_a_member_and_is_reported_as_such() -> None:
 
 def test_a_ping_for_us_is_answered_where_it_came_from() -> None:
     node = Node(1)
-    node.feed(Ping(9, NodeName("self")), STRANGER)
-    node.feed(Ping(10, NodeName("")), STRANGER)
+    node.feed(Ping(9, NodeName("self")), NON_MEMBER)
+    node.feed(Ping(10, NodeName("")), NON_MEMBER)
 
-    assert [(STRANGER, Ack(9)), (STRANGER, Ack(10))] == node.sent()
+    assert [(NON_MEMBER, Ack(9)), (NON_MEMBER, Ack(10))] == node.sent()
 
 
 def test_a_ping_for_another_name_is_not_answered() -> None:
@@ -219,23 +219,23 @@ def test_a_ping_for_another_name_is_not_answered() -> None:
 def test_an_ack_is_never_aimed_at_a_third_party() -> None:
     node = Node(1)
     victim = Endpoint("198.51.100.1", 80)
-    node.feed(Ping(9, NodeName("self"), address_of(victim.host), victim.port), STRANGER)
+    node.feed(Ping(9, NodeName("self"), address_of(victim.host), victim.port), NON_MEMBER)
 
-    assert [(STRANGER, Ack(9))] == node.sent()
+    assert [(NON_MEMBER, Ack(9))] == node.sent()
 
 
 def test_an_ack_goes_to_the_announced_port_of_the_sender() -> None:
     node = Node(1)
-    node.feed(Ping(9, NodeName("self"), address_of(STRANGER.host), 7946), STRANGER)
+    node.feed(Ping(9, NodeName("self"), address_of(NON_MEMBER.host), 7946), NON_MEMBER)
 
-    assert [(Endpoint(STRANGER.host, 7946), Ack(9))] == node.sent()
+    assert [(Endpoint(NON_MEMBER.host, 7946), Ack(9))] == node.sent()
 
 
 def test_a_non_member_gets_no_more_than_it_sent() -> None:
     node = Node(1)
     node.swim.set_meta(bytes(500), now_ns=node.now_ns)
     ping = Ping(9, NodeName("self"))
-    node.feed(ping, STRANGER)
+    node.feed(ping, NON_MEMBER)
 
     sizes = [len(out.data) for out in node.outgoing() if isinstance(out, SendDatagram)]
     assert len(encode(ping)) >= max(sizes)
@@ -276,7 +276,7 @@ def test_a_target_that_stays_silent_is_a_nack_and_its_late_ack_is_dropped() -> N
 
 def test_we_ping_nobody_but_members_and_for_nobody_but_members() -> None:
     node = Node(2, replace(LAN, probe_interval_s=1_000.0))
-    indirect(node, 1, source=STRANGER)
+    indirect(node, 1, source=NON_MEMBER)
     indirect(node, 9, source=home(2))
     indirect(node, 1, source=home(2), host="198.51.100.1")
 

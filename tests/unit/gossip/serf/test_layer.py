@@ -39,7 +39,7 @@ from gossip.serf.messages import encode as encode_message
 from gossip.swim import Swim
 from tests.unit.gossip.harness import World, present, state_of
 
-STRANGER = Endpoint("10.9.9.9", 7946)
+NON_MEMBER = Endpoint("10.9.9.9", 7946)
 
 
 class SerfWorld(World):
@@ -108,7 +108,7 @@ def test_a_failed_member_that_is_said_to_have_left_is_not_tried_again() -> None:
     world.run(45)
     assert Status.FAILED is a.status("n2")
     assert ["n2"] == list(a._swim._synchronizer._lost)
-    a.receive(b"\x08" + encode_message(Intent(True, 50, NodeName("n2"))), STRANGER, now_ns=world.now_ns)
+    a.receive(b"\x08" + encode_message(Intent(True, 50, NodeName("n2"))), NON_MEMBER, now_ns=world.now_ns)
 
     assert Status.LEFT is a.status("n2")
     assert [] == list(a._swim._synchronizer._lost)
@@ -168,8 +168,8 @@ def test_a_false_intent_about_this_node_is_contradicted() -> None:
     world = SerfWorld()
     a, b = world.make(2)
     intent = encode_message(Intent(True, 50, NodeName("n1")))
-    a._swim.receive(b"\x08" + intent, STRANGER, now_ns=world.now_ns)
-    b._swim.receive(b"\x08" + intent, STRANGER, now_ns=world.now_ns)
+    a._swim.receive(b"\x08" + intent, NON_MEMBER, now_ns=world.now_ns)
+    b._swim.receive(b"\x08" + intent, NON_MEMBER, now_ns=world.now_ns)
     world.run(3)
 
     assert Status.ALIVE is b.status("n1")
@@ -197,7 +197,7 @@ def test_a_query_from_an_unknown_asker_is_not_answered() -> None:
     message = QueryMessage(
         time=9,
         number=1,
-        asker=STRANGER,
+        asker=NON_MEMBER,
         asker_name=NodeName("x"),
         timeout_ns=10**9,
         name="q",
@@ -205,8 +205,8 @@ def test_a_query_from_an_unknown_asker_is_not_answered() -> None:
         wants_ack=True,
     )
     a.take_outgoing()
-    a.receive(b"\x08" + encode_message(message), STRANGER, now_ns=world.now_ns)
-    a.receive(b"\x08" + encode_message(RelayMessage(STRANGER, b"\x05x")), STRANGER, now_ns=world.now_ns)
+    a.receive(b"\x08" + encode_message(message), NON_MEMBER, now_ns=world.now_ns)
+    a.receive(b"\x08" + encode_message(RelayMessage(NON_MEMBER, b"\x05x")), NON_MEMBER, now_ns=world.now_ns)
 
     assert [] == a.take_outgoing()
     reasons = [e.reason for e in a.take_events() if isinstance(e, PacketRejected)]
@@ -245,7 +245,7 @@ def test_what_can_never_be_sent_is_refused_at_once() -> None:
         QueryMessage(
             time=3,
             number=4,
-            asker=STRANGER,
+            asker=NON_MEMBER,
             asker_name=NodeName("x"),
             filters=(filters.by_node("a", "b"),),
             relay_factor=2,
@@ -284,7 +284,7 @@ def test_broken_messages_of_the_layer_are_reported_and_change_nothing() -> None:
     before = a._state()
     for _ in range(2_000):
         kind = rng.choice([1, 3, 4, 5, 9])
-        a.receive(bytes((8, kind)) + rng.randbytes(rng.randrange(40)), STRANGER, now_ns=0)
+        a.receive(bytes((8, kind)) + rng.randbytes(rng.randrange(40)), NON_MEMBER, now_ns=0)
 
     assert {PacketRejected} == {type(event) for event in a.take_events()}
     assert before == a._state()
@@ -348,7 +348,7 @@ FORGED = [
     Intent(False, FAR, NodeName("n2")),
     Intent(True, FAR, NodeName("n1")),
     EventMessage(FAR, "forged", b""),
-    QueryMessage(time=FAR, number=1, asker=STRANGER, asker_name=NodeName("x"), timeout_ns=1, name="q", payload=b""),
+    QueryMessage(time=FAR, number=1, asker=NON_MEMBER, asker_name=NodeName("x"), timeout_ns=1, name="q", payload=b""),
 ]
 
 
@@ -371,7 +371,7 @@ def test_a_state_of_far_times_moves_no_clock_and_events_go_on() -> None:
     a, b = world.make(2)
     forged = State(time=FAR, event_time=FAR, query_time=FAR, statuses={NodeName("n1"): FAR}, left=(), events=())
     a._swim._kernel.emit(UserState(encode_state(forged)))
-    a._digest(world.now_ns)
+    a._handle_swim_events(world.now_ns)
     b.user_event("deploy", b"", can_coalesce=False, now_ns=world.now_ns)
     world.run(5)
 
@@ -388,7 +388,7 @@ def test_far_times_inside_a_plausible_state_are_left_out() -> None:
         time=9, event_time=9, query_time=9, statuses=statuses, left=(), events=(EventMessage(FAR, "forged", b""),)
     )
     a._swim._kernel.emit(UserState(encode_state(forged)))
-    a._digest(world.now_ns)
+    a._handle_swim_events(world.now_ns)
 
     assert [] == world.of(a, UserEvent)
     assert decode_state(a._state()).statuses[NodeName("n2")] < 100
@@ -399,7 +399,7 @@ def test_who_comes_to_us_does_not_decide_which_events_are_past() -> None:
     a, _b = world.make(2)
     visitor = State(time=900, event_time=900, query_time=900, statuses={}, left=(), events=())
     a._swim._kernel.emit(UserState(encode_state(visitor)))
-    a._digest(world.now_ns)
+    a._handle_swim_events(world.now_ns)
     early = EventMessage(850, "early", b"")
     tell(world, a, encode_message(early))
 
@@ -423,4 +423,4 @@ def test_a_newcomer_takes_the_times_of_an_old_cluster() -> None:
 
 def tell(world: SerfWorld, serf: Serf, payload: bytes) -> None:
     """Sends a message of the layer from a node that is not a member."""
-    serf.receive(encode_packet(User(payload)), STRANGER, now_ns=world.now_ns)
+    serf.receive(encode_packet(User(payload)), NON_MEMBER, now_ns=world.now_ns)
