@@ -28,7 +28,7 @@ TTL_S_MAX: Final = 3_600
 """Maximum lifetime in seconds. It is short because a ticket can't be revoked."""
 PATTERNS_MAX: Final = 16
 PATTERN_CHARS_MAX: Final = 256
-# Limited by the size of an HTTP header. It is less than the worst case of 16 patterns of 256 escaped characters.
+# A ticket must fit in an HTTP header. Patterns can exceed this, because JSON escapes non-ASCII characters.
 TICKET_CHARS_MAX: Final = 8 * 1024
 
 _PREFIX: Final = "crdtmesh-ticket-1."
@@ -75,7 +75,11 @@ class Ticket:
 
 
 def sign_ticket(ticket: Ticket, key: bytes) -> str:
-    """The signed ticket, as text."""
+    """Returns the signed ticket as text.
+
+    Raises:
+        IdentityError: the text would exceed `TICKET_CHARS_MAX`, so no node would accept it.
+    """
     claims = {
         "keys": ticket.keys,
         "rights": sorted(ticket.rights),
@@ -83,7 +87,13 @@ def sign_ticket(ticket: Ticket, key: bytes) -> str:
         "issuer": ticket.issuer,
     }
     body = _encoded(json.dumps(claims, separators=(",", ":")).encode())
-    return f"{_PREFIX}{body}.{_encoded(_signature(body, key))}"
+    text = f"{_PREFIX}{body}.{_encoded(_signature(body, key))}"
+    if len(text) > TICKET_CHARS_MAX:
+        raise IdentityError(
+            f"a ticket of at most {TICKET_CHARS_MAX} characters expected, got {len(text)}; "
+            "use fewer or shorter patterns"
+        )
+    return text
 
 
 def is_ticket(text: str) -> bool:

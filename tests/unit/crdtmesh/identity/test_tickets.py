@@ -28,6 +28,16 @@ def test_only_who_has_a_ticket_hears_that_it_has_expired() -> None:
     assert read_ticket(TEXT, (b"newer",), now_s=100.0) is None
 
 
+def test_a_ticket_that_no_node_would_accept_because_of_its_size_is_not_issued() -> None:
+    def with_patterns(pattern: str) -> Ticket:
+        return Ticket((pattern,) * 16, frozenset({"read"}), expires_s=100, issuer="client/till")
+
+    largest_ascii = with_patterns("shop/".ljust(256, "x"))
+    assert largest_ascii == read_ticket(sign_ticket(largest_ascii, KEY), (KEY,), now_s=10.0)
+    with pytest.raises(IdentityError, match="use fewer or shorter patterns"):
+        sign_ticket(with_patterns("shop/".ljust(80, "ж")), KEY)
+
+
 def test_a_changed_text_is_no_ticket() -> None:
     for at in range(len("crdtmesh-ticket-1."), len(TEXT) - 1):
         other = "A" if TEXT[at] != "A" else "B"
