@@ -334,6 +334,8 @@ class CronSchedules:
             if known.due_ms <= self._kernel.agreed_ms:
                 bucket = bucket_of(key)
                 self._buckets[bucket].due[key] = self._ready[bucket] = None
+            else:  # if the clock was set back during a pause, nothing else would wake the schedule
+                self._schedules.note(known.due_ms, key)
         elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
             self.change(key, self._declared[key])
 

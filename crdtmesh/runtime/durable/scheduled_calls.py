@@ -112,16 +112,16 @@ class ScheduledCalls:
         return {key: at_ns for at_ns, key in self._again}
 
     def due(self, *, now_ns: int, now_ms: int) -> Iterator[EntryKey]:
-        """Removes and yields up to `SLICE` keys that are due."""
+        """Removes and yields up to `SLICE` keys that are due. A later time of the same key stays scheduled."""
         for _ in range(SLICE):
             if self._due and self._due[0][0] <= now_ms:
-                heap = self._due
+                heap, now = self._due, now_ms
             elif self._again and self._again[0][0] <= now_ns:
-                heap = self._again
+                heap, now = self._again, now_ns
             else:
                 return
             key = heappop(heap)[1]
-            while heap and heap[0][1] == key:
+            while heap and heap[0][1] == key and heap[0][0] <= now:
                 heappop(heap)
             yield key
 

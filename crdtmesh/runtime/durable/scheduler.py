@@ -57,6 +57,9 @@ The calls must also be overdue by `UPGRADE_MS_MAX`. Being overdue is not enough,
 overdue before any host has had time to connect.
 """
 
+_WAIT_MS_MAX: Final = 5_000
+"""The longest sleep before a due time, because no event reports that the other voters' clocks were set forward."""
+
 
 class Scheduler:
     """The timers and due times of one node.
@@ -322,7 +325,7 @@ class Scheduler:
             return self._kernel.now_ns
         times = [self._timers.next_ns(), self.crons.next_ns(), self.schedules.next_ns(), self._dispatcher.next_ns()]
         if (at_ms := self.schedules.next_ms()) is not None:
-            times.append(self._kernel.now_ns + max(0, at_ms - self._kernel.agreed_ms) * MS_NS)
+            times.append(self._kernel.now_ns + min(max(0, at_ms - self._kernel.agreed_ms), _WAIT_MS_MAX) * MS_NS)
         return min([time_ns for time_ns in times if time_ns is not None], default=None)
 
     def _arm(self) -> None:

@@ -19,7 +19,7 @@ from crdtmesh.runtime.durable.cron_progress import (
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS
-from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS
+from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.state.linearizable_registers import found_in
 from crdtmesh.runtime.state.opaque_state import current
@@ -245,6 +245,26 @@ def test_clock_that_goes_back_by_an_hour_repeats_no_occurrence():
     node.wall_ms -= 60 * MINUTE_MS
     after(node, 59 * MINUTE_MS)
     assert 0 == ticks(host)
+
+
+def test_schedule_goes_on_if_the_clock_is_set_back_while_an_occurrence_is_postponed():
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.lose(host)
+    after(node, MINUTE_MS)
+    node.wall_ms -= MINUTE_MS // 2
+    after(node, RECHECK_NS // MS_NS)
+    host = node.connect(reporting())
+    after(node, MINUTE_MS // 2)
+    assert 1 == ticks(host)
+
+
+def test_next_occurrence_stays_scheduled_if_another_node_claims_one_just_before_it_is_due_here():
+    schedules, key = ScheduledCalls(Node().replica, "run"), EntryKey(SYSTEM, "report", OPAQUE_TYPE)
+    for at_ms in (1_000, 1_000, 2_000):
+        schedules.note(at_ms, key)
+    assert [[key], [key], []] == [list(schedules.due(now_ns=0, now_ms=now_ms)) for now_ms in (1_000, 2_000, 3_000)]
 
 
 def test_interval_schedule_waits_for_older_nodes_and_raises_the_store_format():

@@ -34,6 +34,17 @@ def test_call_without_a_delay_runs_after_its_clock_was_set_back(sender, restarts
     assert 1 == len(answer_all(host))
 
 
+def test_delayed_call_runs_soon_after_the_other_voters_clocks_are_set_past_its_time():
+    node, host = keeping(definition(ECHO))
+    node.call(ECHO, "echo", extra=later(node, HOUR_MS))
+    node.advance(2_000)
+    clock = node.replica.lease.clock
+    clock.record("b", node.wall_ms + HOUR_MS, now_ns=node.now_ns)
+    clock.follow({"b"}, is_voter=False, now_ns=node.now_ns)
+    node.advance(5_000)
+    assert 1 == len(answer_all(host))
+
+
 def two_voters():
     a, b = Node("a"), Node("b")
     hosts = [node.connect(definition(ECHO)) for node in (a, b)]
