@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks.figures.plan import COMPILED, PLAIN
+from benchmarks.figures.plan import COMPILED, JOBS, PLAIN
 from benchmarks.figures.results import Fields, Run
 
 PAGES: Final = (Path("docs/measurements.md"), Path("README.md"))
@@ -64,10 +64,7 @@ UPDATES: Final = (
     Work("Update from Go", "go", 64, "Python", "Go"),
     Work("Update from TypeScript", "typescript", 64, "Python", "TypeScript"),
 )
-OUTAGES: Final = (
-    Work("Longest pause of a client when one of three nodes is killed", "redis_outage", 1, "Redis with Sentinel"),
-    Work("The same", "nats_outage", 1, "NATS JetStream"),
-)
+OUTAGE: Final = Work("Longest pause of a client when one of three nodes is killed", "redis_outage", 1, "Redis")
 HEADLINES: Final = (
     (COUNTERS[0]._replace(title="Increments on three nodes, 64 in flight"), RATE),
     (COUNTERS[1]._replace(title="Latency of one increment"), LATENCY),
@@ -75,7 +72,7 @@ HEADLINES: Final = (
     (QUEUES[0]._replace(title="CPU time of a job"), CPU),
     (QUEUES[2]._replace(title="Latency of one job, from submission to result"), LATENCY),
     (QUEUES[3]._replace(title="CPU time of a durable message"), CPU),
-    (OUTAGES[0], PAUSE),
+    (OUTAGE, PAUSE),
 )
 
 
@@ -94,7 +91,7 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
         "counters": _comparisons(runs, COUNTERS),
         "queues": _comparisons(runs, QUEUES),
         "updates": _comparisons(runs, UPDATES),
-        "outages": _table(("Peer", "Longest pause", "Lost increments", "crdtmesh's pause", "Lost"), _outages(runs)),
+        "outage": _table(("System", "Longest pause of a client", "Acknowledged increments lost"), _outage(runs)),
         "scale": _table(("Measurement", "Result"), _singles(runs)),
         "headlines": _table(("Measurement", "Peer", "crdtmesh, compiled", "crdtmesh, plain"), _headlines(runs)),
     }
@@ -154,17 +151,14 @@ def _comparisons(runs: Sequence[Run], works: Sequence[Work]) -> str:
     return _table(("Work", "Side", "Rate", "Median latency", "CPU time", "Rate in single rounds"), rows)
 
 
-def _outages(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    for work in OUTAGES:
-        cells = [ABSENT] * 4
-        if lines := _lines(runs, work.case):
+def _outage(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
+    lines = _lines(runs, OUTAGE.case)
+    for name, field in (("Redis with Sentinel", "base_rate"), ("crdtmesh", "subject_rate")):
+        if lines:
             pause, lost = lines
-            cells = [
-                cell
-                for side in ("base_rate", "subject_rate")
-                for cell in (f"{number(pause[side])} ms", f"{lost[side]:,.0f}")
-            ]
-        yield work.base, *cells
+            yield name, f"{number(pause[field])} ms", f"{lost[field]:,.0f}"
+        else:
+            yield name, ABSENT, ABSENT
 
 
 def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
@@ -176,6 +170,9 @@ def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
         ("Keys that an empty node fetches from a peer, including its start", "join", "subject_rate", "/s"),
     ):
         yield title, next((number(line[field]) + unit for line in _lines(runs, case)), ABSENT)
+    for title, unit in (("CPU use of an idle node", "% of a core"), ("Memory for each job on each node", "kB")):
+        nodes = [line["subject_rate"] for line in _lines(runs, "waiting_jobs") if line["unit"].startswith(unit)]
+        yield f"{title}, with {JOBS:,} waiting jobs", f"{number(max(nodes))} {unit}" if nodes else ABSENT
 
 
 def _headlines(runs: Sequence[Run]) -> Iterator[Sequence[str]]:

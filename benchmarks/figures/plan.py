@@ -10,6 +10,7 @@ from benchmarks.figures import peers
 COMPILED: Final = "compiled"
 PLAIN: Final = "plain"
 KEYS: Final = 200_000
+JOBS: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +37,9 @@ class Step:
 
     def arguments(self, *, is_quick: bool) -> list[str]:
         """Returns the arguments of `python -m benchmarks`. A quick run only shows that the step works."""
-        pairs, seconds, keys = (1, 0.2, 1_000) if is_quick else (self.pairs, self.seconds, KEYS)
-        cases = [f"--case={case}" for case in self.cases]
-        return [self.bench, *cases, f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}", "--json"]
+        pairs, seconds, keys, jobs = (1, 0.2, 1_000, 1_000) if is_quick else (self.pairs, self.seconds, KEYS, JOBS)
+        sizes = (f"--pairs={pairs}", f"--seconds={seconds}", f"--keys={keys}", f"--jobs={jobs}")
+        return [self.bench, *(f"--case={case}" for case in self.cases), *sizes, "--json"]
 
 
 _ONCE: Final = (COMPILED,)
@@ -51,7 +52,7 @@ STEPS: Final = (
     Step("ttl", "states", ("ttl",)),
     Step("sdks", "sdks", ("go", "typescript"), (*peers.GO, *peers.NODE)),
     Step("convergence", "convergence", ("three",), cores=_ONCE),
-    Step("redis_outage", "other_systems", ("redis_outage",), peers.REDIS, _ONCE, pairs=1),
-    Step("nats_outage", "other_systems", ("nats_outage",), peers.NATS, _ONCE, pairs=1),
+    Step("outage", "other_systems", ("redis_outage",), peers.REDIS, _ONCE, pairs=1),
     Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), cores=_ONCE, pairs=1),
+    Step("growth", "growth", ("waiting_jobs",), cores=_ONCE, seconds=0.7),
 )

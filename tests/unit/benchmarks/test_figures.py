@@ -54,7 +54,7 @@ def test_rendering_replaces_only_the_blocks(page):
 
 
 def test_every_comparison_on_the_pages_has_a_step():
-    works = (*pages.COUNTERS, *pages.QUEUES, *pages.UPDATES, *pages.OUTAGES)
+    works = (*pages.COUNTERS, *pages.QUEUES, *pages.UPDATES, pages.OUTAGE)
 
     assert {work.case for work in works} <= {case for step in STEPS for case in step.cases}
 
