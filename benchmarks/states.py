@@ -3,6 +3,8 @@
 The node is `crdtmesh up` with production defaults and its data on disk. Requests go round over 256 entries. `update`
 increments a counter and is answered with its count when that is on the disk, `read` asks for it, `swap` writes a value
 in a linearizable register, whose only voter is this node.
+
+The case `ttl` has another base: it sets a register with a `ttl`, against the same write without, both by the SDK.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from typing import Final
 import grpc
 
 from benchmarks.harness import Options, Side, compare_sides
-from benchmarks.load import Job, drive, run_client, verify
+from benchmarks.load import Job, drive, payload, run_client, verify
 from benchmarks.measures import Line, Sample
 from benchmarks.nodes import start_node
 from benchmarks.processes import Children
@@ -22,22 +24,24 @@ from crdtmesh.sdk import Client
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc
 
-CASES: Final = ("update", "read", "swap")
+CASES: Final = ("update", "read", "swap", "ttl")
 IN_FLIGHT: Final = (1, 64)
 
 _SYSTEM: Final = "states"
 _UNARY: Final = "unary"
+_TTL_S: Final = 600.0
 
 Call = Callable[[int], Awaitable[None]]
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases, the unary calls being the base."""
+    """All cases, each against its base."""
     node = start_node(children, "states")
     for case in filter(options.wants, CASES):
+        base, how = ("without a ttl", "without") if case == "ttl" else ("unary gRPC calls", _UNARY)
         sides = [
             Side(command=("benchmarks.states",), servers=(node,), address=str(node.ready["grpc"]), case=name)
-            for name in (f"{case} {_UNARY}", case)
+            for name in (f"{case} {how}", case)
         ]
         for concurrency in IN_FLIGHT:
             yield from compare_sides(
@@ -45,7 +49,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
                 options,
                 bench="states",
                 case=case,
-                bases={"unary gRPC calls": sides[0]},
+                bases={base: sides[0]},
                 subject=("crdtmesh", sides[1]),
                 concurrency=concurrency,
             )
@@ -54,6 +58,8 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 async def client(job: Job) -> Sample:
     """Does what `job.case` says; the counts show in the end that each increment was made once."""
     case, _, how = job.case.partition(" ")
+    if case == "ttl":
+        return await _set_registers(job, None if how else _TTL_S)
     names = [f"{case}-{number:04}" for number in range(job.actors)]
     async with Client(job.address) as mesh, grpc.aio.insecure_channel(job.address) as channel:
         before = [await mesh.counter(_SYSTEM, name).get() for name in names]
@@ -67,6 +73,21 @@ async def client(job: Job) -> Sample:
         sample = await drive(counted, job)
         after = [await mesh.counter(_SYSTEM, name).get() for name in names]
         verify([count + made for count, made in zip(before, calls, strict=True)], after)
+        return sample
+
+
+async def _set_registers(job: Job, ttl_s: float | None) -> Sample:
+    """Checks the value that each write returns, and in the end that an entry expires only if it was given a ttl."""
+    names = [f"{'lasting' if ttl_s is None else 'expiring'}-{number:04}" for number in range(job.actors)]
+    async with Client(job.address) as mesh:
+
+        async def call(number: int) -> None:
+            value = payload(number)
+            verify(value, await mesh.register(_SYSTEM, names[number % len(names)], ttl=ttl_s).set(value))
+
+        sample = await drive(call, job)
+        entry = await mesh.state.get(_SYSTEM, names[0])
+        verify(ttl_s is not None, entry is not None and entry.expires_at is not None)
         return sample
 
 
