@@ -7,6 +7,7 @@ from crdtmesh.crdts.core.operations import Operation
 
 # The operation that empties an entry is the first of these that its data type has.
 _REMOVALS: Final = ("clear", "reset", "disable")
+_REMOVING: Final = tuple(Operation(name, ()) for name in _REMOVALS)
 
 # Operations that replace the whole observed content of an entry with their own value.
 _REPLACING: Final = frozenset(
@@ -42,5 +43,7 @@ def removal_of(type_name: str) -> Operation | None:
         UnknownType: there is no such type.
     """
     operations = registry.get(type_name).operations
-    name = next((name for name in _REMOVALS if name in operations), None)
-    return None if name is None else Operation(name, ())
+    for removal in _REMOVING:
+        if removal.name in operations:
+            return removal
+    return None

@@ -461,3 +461,40 @@ def test_context_of_a_whole_replica_costs_neither_time_nor_memory() -> None:
     assert [values.encode("x"), values.encode("y")] == touched
     state.context.update(everything.context)
     assert CausalContext.of_bounds(table, [(1 << 44) + 1, 2 << 44]) == state.context
+
+
+def _reader_of_two_intervals(*items: Any) -> Reader:
+    """The items are the replica's place, the number of intervals less one, and a gap and a length for each."""
+    return Reader([FORMAT, b"a" * 16, 1, *items], ReplicaTable())
+
+
+@pytest.mark.parametrize(
+    ("numbers", "expected"),
+    [((0, 0, 0, 0), [1, 3]), ((4, 1, 2, 2), [5, 6, 10, 11, 12]), ((0, 0, N_MAX - 3, 0), [1, N_MAX])],
+)
+def test_context_of_two_intervals_has_its_dots_and_ranks(numbers: tuple[int, ...], expected: list[int]) -> None:
+    reader = _reader_of_two_intervals(0, 1, *numbers)
+    context = reader.context()
+    assert expected == [dot & N_MAX for dot in context]
+    assert list(context) == reader.dots_at(range(len(expected)))
+    with pytest.raises(CodecError):
+        reader.dots_at([len(expected)])
+    reader.finish()
+
+
+@pytest.mark.parametrize(
+    "items",
+    [
+        (1, 1, 0, 0, 0, 0),
+        (-1, 1, 0, 0, 0, 0),
+        (0, True, 0, 0, 0, 0),
+        (0, 1, 0, 0, -1, 0),
+        (0, 1, 0, 0, 0.0, 0),
+        (0, 1, 0, 0, 0),
+        (0, 1, 0, 0, N_MAX - 2, 0),
+        (0, 1, 0, 0, N_MAX - 3, 1),
+    ],
+)
+def test_malformed_context_of_two_intervals_is_refused(items: tuple[Any, ...]) -> None:
+    with pytest.raises(CodecError):
+        _reader_of_two_intervals(*items).context()

@@ -137,6 +137,8 @@ class Reader:
         at, items = self._at, self._items
         if at < len(items) and items[at] == ONE_DOT:
             return self._context_of_one()
+        if (context := self._context_of_two()) is not None:
+            return context
         intervals: list[tuple[Dot, Dot]] = []
         starts: list[int] = []
         bases: list[int] = []
@@ -176,6 +178,34 @@ class Reader:
         dot: Dot = (self._replicas[place] << DOT_BITS) + before + 1
         self._rank_starts, self._rank_base, self._rank_total = (), dot, 1
         return CausalContext.of_one(self.table, dot)
+
+    def _context_of_two(self) -> CausalContext | None:
+        """Reads two intervals of one replica, the context of a write that supersedes an earlier write of its node.
+
+        Returns None, without consuming anything, for any other context and for a malformed context.
+        """
+        items = self._items[self._at : self._at + 7]
+        if len(items) < 7 or items[0] != 1 or items[2] != 1:
+            return None
+        for item in items:
+            if type(item) is not int or item < 0:
+                return None
+        place: int = items[1]
+        if place > self._used or place >= len(self._replicas):
+            return None
+        base = self._replicas[place] << DOT_BITS
+        first: Dot = base + 1 + items[3]
+        stop: Dot = first + 1 + items[4]
+        second: Dot = stop + 1 + items[5]
+        end: Dot = second + 1 + items[6]
+        if end - 1 - base > N_MAX:
+            return None
+        self._at += 7
+        if place == self._used:
+            self._used = place + 1
+        self._rank_starts, self._rank_bases = [0, stop - first], [first, second - (stop - first)]
+        self._rank_total = stop - first + end - second
+        return CausalContext.of_bounds(self.table, [first, stop, second, end])
 
     def _intervals(self, base: Dot, intervals: list[tuple[Dot, Dot]], starts: list[int], bases: list[int]) -> None:
         """Read the intervals of a replica, half open."""

@@ -107,8 +107,9 @@ def absorb_dot_fun(
         if not bisect_right(known, dot) & 1 if ours is None else ours < payload:
             store[dot] = payload
             changed = True
-    for dot in spoken_dots(store, delta_context):
-        if dot not in delta:
+    covered = delta_context.bounds
+    for dot in list(store) if len(store) <= _SCANNED_UP_TO else spoken_dots(store, delta_context):
+        if dot not in delta and bisect_right(covered, dot) & 1:
             del store[dot]
             changed = True
     return changed
@@ -146,6 +147,11 @@ def spans(context: CausalContext, dot_sets: Collection[DotSet]) -> bool:
 def write_dot_fun(store: Mapping[Dot, V], writer: Writer, write_payload: Callable[[V], None]) -> None:
     """Write a dot function: its size, then rank and payload of each dot in canonical order."""
     writer.integer(len(store))
+    if len(store) == 1:  # nearly every delta
+        [(dot, payload)] = store.items()
+        writer.integer(writer.rank(dot))
+        write_payload(payload)
+        return
     for rank, dot in writer.ranked(store):
         writer.integer(rank)
         write_payload(store[dot])
@@ -153,9 +159,13 @@ def write_dot_fun(store: Mapping[Dot, V], writer: Writer, write_payload: Callabl
 
 def read_dot_fun(reader: Reader, read_payload: Callable[[Dot], V]) -> dict[Dot, V]:
     """Read a dot function; `read_payload` receives the dot."""
+    count = reader.count()
+    if count == 1:  # nearly every delta
+        dot = reader.dot_at(reader.rank())
+        return {dot: read_payload(dot)}
     store: dict[Dot, V] = {}
     ranks: list[int] = []
-    for _ in range(reader.count()):
+    for _ in range(count):
         ranks.append(reader.rank())
         dot = reader.dot_at(ranks[-1])
         store[dot] = read_payload(dot)

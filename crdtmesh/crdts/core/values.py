@@ -107,6 +107,12 @@ def decode(data: bytes) -> PlainValue:
     return plain(items[0])
 
 
+def is_list(canonical: bytes) -> bool:
+    """Returns True if these are the canonical bytes of a list. Decodes nothing."""
+    start = _EXT_HEADS.get(canonical[0])
+    return start is not None and canonical[start - 1] == _LIST
+
+
 def items_of(canonical: bytes, count: int) -> list[Scalar]:
     """Returns the items of an encoded list of `count` scalars, or an empty list if the value is not a list."""
     start = _EXT_HEADS.get(canonical[0])

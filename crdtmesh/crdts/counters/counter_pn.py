@@ -126,6 +126,9 @@ class PNCounter:
         If lost deltas left several pairs of one replica live, only the newest is used, because it includes the older
         pairs.
         """
+        if len(store) == 1:
+            [(added, subtracted)] = store.values()
+            return added - subtracted
         newest: dict[int, Dot] = {}
         for dot in store:
             replica = dot >> DOT_BITS
