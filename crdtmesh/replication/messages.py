@@ -328,12 +328,15 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
         first = last = following
     else:
         first, last = _read_run(reader)
-    parts = [_read_part(reader, names) for _ in range(keys or 1)]
+    parts = [_read_part(reader, names)]
     covered = parts[0].delta.context
-    for part in parts[1:]:
-        covered = covered.union(part.delta.context)
-    is_joined = len(parts) == 1 and first in covered and last in covered
-    if not is_joined and not covers(covered, first, last):
+    if keys > 1:
+        covered = covered.copy()
+        for _ in range(keys - 1):
+            parts.append(_read_part(reader, names))
+            covered.update(parts[-1].delta.context)
+    # A coalesced event of one key owns only some dots of its range.
+    if not (covers(covered, first, last) or (keys <= 1 and first in covered and last in covered)):
         raise CodecError("the deltas of an event do not cover all of its dots")
     return Event(first, last, tuple(parts))
 

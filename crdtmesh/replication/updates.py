@@ -113,8 +113,13 @@ class Updates:
         else:
             entry = shard.entries.find(key[1:]) if shard is not None else None
         is_alone = not (update.others or update.operation_id or update.beside or update.inside)
-        if not is_alone or (entry is not None and entry.is_hidden) or self._ttl_of(key, update.ttl_ms) is not None:
+        if not is_alone or (entry is not None and entry.is_hidden):
             return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
+        if (ttl_ms := self._ttl_of(key, update.ttl_ms)) is not None:
+            if shard is None:
+                return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
+            self._begin(wall_ms)
+            return self._apply_expiring(update, shard, entry, ttl_ms, ticket)
         # Fast path for the common case of one entry without companion entries. It saves a third of the time.
         event_writer = self._event_writer
         self._begin(wall_ms)
@@ -141,6 +146,24 @@ class Updates:
         if self._outgrown:
             self._report_outgrown()
         return UpdateResult(self._run(shard, event), touched, entry)
+
+    def _apply_expiring(
+        self, update: Update, shard: Shard, found: Entry | None, ttl_ms: int, ticket: Hashable | None
+    ) -> UpdateResult:
+        """The fast path of `_apply_all` for one entry with a ttl, as caches and sessions write them."""
+        if update.is_batch:
+            _require_size(update)
+        self._is_system_new = False
+        made: list[Entry] = []
+        try:
+            entry = self._entry(shard, update.key, found, update.operations, made, update.view)
+            expiry_entry, write = self._expiry_write(shard, update.key, ttl_ms, made)
+            parts: list[_Part] = [(entry, update.operations), (expiry_entry, [write])]
+            run, changes = self._apply(shard, parts, ticket, update.view, made)
+        except Exception:
+            self._take_back(shard, made)
+            raise
+        return UpdateResult(run, _touched(changes, entry), entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update with too many companion entries for one event. The rest go into further events."""
@@ -443,8 +466,9 @@ class Updates:
                 f"messages; {len(parts)} found: split it"
             )
         done = shard.update_all(parts, self._kernel.wall_ms, view=view)
-        changed = () if done is None else [part.name for part in done[0].parts]
-        self._take_back(shard, [entry for entry in made if entry.name not in changed])
+        if made or self._is_system_new:
+            changed = () if done is None else [part.name for part in done[0].parts]
+            self._take_back(shard, [entry for entry in made if entry.name not in changed])
         if done is None:
             self._kernel.wait(ticket)
             return None, []
@@ -458,7 +482,8 @@ class Updates:
         event_writer = self._event_writer
         event_writer.queue(shard, event, push=push)
         self._kernel.wait(ticket)
-        self._kernel.events.extend([Changed(entry.key, touched, True, entry.version) for entry, touched in changes])
+        for entry, touched in changes:
+            self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
         for entry, _ in changes:
             self._expiry.noted(entry)
         self._report_outgrown()
@@ -503,7 +528,10 @@ class Updates:
 
 
 def _touched(changes: Iterable[Change], entry: Entry) -> Touched:
-    return next((touched for changed, touched in changes if changed is entry), ())
+    for changed, touched in changes:
+        if changed is entry:
+            return touched
+    return ()
 
 
 def _require_size(update: Update) -> None:
@@ -512,6 +540,8 @@ def _require_size(update: Update) -> None:
     Raises:
         LimitExceeded: the update is larger than the limit for one entry.
     """
-    size = sum(size_of(operations) for _, operations in (*update.parts, *update.beside))
+    size = size_of(update.operations)
+    for _, operations in (*update.others, *update.beside):
+        size += size_of(operations)
     if size > ENTRY_BYTES_MAX:
         raise LimitExceeded(f"an update of at most {ENTRY_BYTES_MAX} bytes expected, {size} found; split it")

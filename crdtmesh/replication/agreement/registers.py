@@ -77,9 +77,11 @@ def current(store: RegisterStore) -> Any:
 
 
 def current_state(store: RegisterStore) -> Any:
-    """Like `current`, but skips decoding a large value that is not in the stamped format, and returns None for it."""
+    """Like `current`, but may return None, without decoding it, for a value that is not in the stamped format."""
     if len(store) == 1:
         [(_, _, canonical)] = store.values()
+        if not values.is_list(canonical):
+            return None
         if len(canonical) > _LARGE_BYTES_MIN and [*map(type, values.first_items_of(canonical, 2))] != [str, bytes]:
             return None
     return current(store)
@@ -114,7 +116,7 @@ def _is_state(stored: Any) -> bool:
 
 def until_in(store: RegisterStore) -> int | None:
     """Returns when a register's winning value expires, in Unix milliseconds, or None if it has no expiry tag."""
-    match current(store):
+    match current_state(store):
         case [str(), bytes(), Mapping() as tags] if isinstance(until_ms := tags.get(UNTIL_TAG), int):
             return until_ms
     return None

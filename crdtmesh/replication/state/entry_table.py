@@ -116,8 +116,13 @@ class EntryTable:
 
     def find(self, name: tuple[str, str]) -> Entry | None:
         """Returns the entry with this name, which may be empty, or None. Unpacks it permanently."""
-        number = self._number_of(name)
-        return None if number is None else self.numbered(number)
+        # `_number_of` and `numbered` are inlined, because every update comes here several times on every node.
+        numbers = self._by_type.get(name[1])
+        number = None if numbers is None else numbers.get(name[0].encode())
+        if number is None:
+            return None
+        entry = self._numbered[number]
+        return entry if isinstance(entry, Entry) else self.numbered(number)
 
     def _number_of(self, name: tuple[str, str]) -> int | None:
         numbers = self._by_type.get(name[1])

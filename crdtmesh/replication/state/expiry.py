@@ -27,6 +27,7 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Final
 
+from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.removals import removal_of
@@ -163,11 +164,15 @@ class Expiry:
             elif companion.is_hidden:
                 self._refresh(companion.key)
             return
-        self._refresh(EntryKey(companion.key.system, name, type_name))
+        is_expiry = companion.name.type_name == EXPIRY_TYPE
+        self._refresh(EntryKey(companion.key.system, name, type_name), companion if is_expiry else None)
 
-    def _refresh(self, key: EntryKey) -> None:
-        """Records an entry's current expiry time, and unhides the entry if that time has changed."""
-        before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key)
+    def _refresh(self, key: EntryKey, companion: Entry | None = None) -> None:
+        """Records an entry's current expiry time, and unhides the entry if that time has changed.
+
+        A caller that has the expiry entry at hand passes it as `companion`, which saves the lookup.
+        """
+        before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key, companion)
         is_gone = expires_ms == GONE_MS
         if is_gone:
             expires_ms = self.wall_ms  # start polling the voters now
@@ -179,14 +184,11 @@ class Expiry:
         elif expires_ms != before_ms:
             self._show(key)
 
-    def _stated_ms(self, key: EntryKey) -> int | None:
+    def _stated_ms(self, key: EntryKey, companion: Entry | None = None) -> int | None:
         """Returns an entry's expiry time, or None. A time embedded in the value overrides the companion entry."""
-        shard = self._systems.find_for(key)
-        if shard is None:
-            return None
-        entry = shard.entries.find(key[1:]) if key.type_name == REGISTER_TYPE else None
+        entry = self._systems.entry(key) if key.type_name == REGISTER_TYPE else None
         until_ms = None if entry is None else until_in(entry.store)
-        return expires_ms(shard.entries.find(cell_of(key)[1:])) if until_ms is None else until_ms
+        return expires_ms(companion or self._systems.entry(cell_of(key))) if until_ms is None else until_ms
 
     def _track_ids(self, entry: Entry) -> None:
         if entry.is_bottom:
@@ -279,6 +281,11 @@ class Expiry:
 
 def expires_ms(companion: EntryView | None) -> int | None:
     """Returns the latest time in an expiry entry, or None if it has none."""
-    value = () if companion is None else companion.value()
-    times = value if isinstance(value, list | tuple) else (value,)
-    return max((time for time in times if isinstance(time, int) and time != INSIDE_MS), default=None)
+    if companion is None:
+        return None
+    latest: int | None = None
+    for canonical in companion.store.values():
+        time = values.decode(canonical)
+        if isinstance(time, int) and time != INSIDE_MS and (latest is None or time > latest):
+            latest = time
+    return latest

@@ -202,20 +202,18 @@ class Shard:
         mutation = self.mutation
         mutation.wall_ms = wall_ms
         first = mutation.next
+        found: list[KeyDelta] = []
+        changed: list[Entry] = []
         try:
-            seen = [entry.store if view is None or entry is not view.entry else view.store for entry, _ in parts]
-            deltas = [
-                mutate_all(entry.data_type, store, operations, mutation)
-                for (entry, operations), store in zip(parts, seen, strict=True)
-            ]
+            for entry, operations in parts:
+                seen = entry.store if view is None or entry is not view.entry else view.store
+                delta = mutate_all(entry.data_type, seen, operations, mutation)
+                if delta is not None:
+                    found.append(KeyDelta(entry.name, entry.data_type, delta))
+                    changed.append(entry)
         except Exception:
             mutation.next = first
             raise
-        found = [
-            KeyDelta(entry.name, entry.data_type, delta)
-            for (entry, _), delta in zip(parts, deltas, strict=True)
-            if delta is not None
-        ]
         if not found:
             return None
         event = Event(first, mutation.next - 1, tuple(found))
@@ -223,7 +221,6 @@ class Shard:
             for part in found:
                 if part.name == view.entry.name:
                     view.own_store, _ = part.data_type.absorb(view.own_store, self.known, part.delta)
-        changed = [entry for (entry, _), delta in zip(parts, deltas, strict=True) if delta is not None]
         return event, self._join_event(event, changed, view, NOTHING_READY)
 
     # --- applying events, including received and replayed events
@@ -233,6 +230,8 @@ class Shard:
         first, last, parts = event
         if covers(self.applied, first, last):
             return True
+        if first == last or len(parts) > 1:  # the event owns its whole range
+            return False
         return not covers(parts[0].delta.context, first, last) and event.dots.issubset(self.applied)
 
     def apply_event(
@@ -258,8 +257,9 @@ class Shard:
         self, event: Event, entries: Sequence[Entry], view: Snapshot | None, ready: Mapping[EntryName, Ready]
     ) -> list[Change]:
         changes: list[Change] = []
-        for entry, part in zip(entries, event.parts, strict=True):
-            if view is None or entry is not view.entry:
+        for at, part in enumerate(event.parts):
+            entry = entries[at]
+            if entry.open_snapshot is not None and (view is None or entry is not view.entry):
                 entry.detach()
             self._recent.note(entry, self.known, event.first, part.delta)
             touched = self._absorb(entry, part.delta, ready.get(part.name) if ready else None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import KEY_BYTES_MAX, TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
@@ -482,3 +483,13 @@ def test_clearing_an_absent_expiry_creates_no_event() -> None:
     mesh = connected("a")
     result = mesh["a"].replica.apply(Update(LIST, (), ttl_ms=NO_EXPIRY_MS), wall_ms=mesh.wall_ms)
     assert result.event is None
+
+
+def test_refused_update_with_a_ttl_leaves_neither_an_entry_nor_an_expiry() -> None:
+    mesh = connected("a")
+    put(mesh, "a", "milk", None)  # creates the shard
+    key = LIST._replace(type_name="PNCounter")
+    with pytest.raises(InvalidOperation):
+        mesh["a"].replica.apply(Update(key, [increment(), add("milk")], ttl_ms=1_000), wall_ms=mesh.wall_ms)
+    assert [] == [entry.key for entry in mesh.shard("a", LIST).entries if entry.key in (key, cell_of(key))]
+    assert mesh["a"].replica.expires_ms(key) is None
