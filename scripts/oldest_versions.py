@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-_RANGE: Final = re.compile(r"(?P<name>[A-Za-z0-9._-]+)>=(?P<oldest>[0-9.]+)(?:,<[0-9.]+)?")
+_RANGE: Final = re.compile(r"(?P<name>[A-Za-z0-9._-]+)>=(?P<oldest>[0-9.]+)(?:,<[0-9.]+)?(?P<marker>;.+)?")
 
 
 def oldest_versions(project: str) -> list[str]:
@@ -25,7 +25,7 @@ def oldest_versions(project: str) -> list[str]:
         found = _RANGE.fullmatch(text)
         if found is None:
             raise ValueError(f"NAME>=OLDEST or NAME>=OLDEST,<LIMIT expected, got {text!r}")
-        versions.append(f"{found['name']}=={found['oldest']}")
+        versions.append(f"{found['name']}=={found['oldest']}{found['marker'] or ''}")
     return versions
 
 

@@ -7,10 +7,11 @@ they share. Commands import the SDK and the node inside their functions, so that
 import codecs
 import errno
 import io
+import os
 import sys
 from typing import Final
 
-from crdtmesh.cli.interrupts import INTERRUPTED, discard_output
+from crdtmesh.cli.interrupts import INTERRUPTED, discard_output, is_closed_pipe
 from crdtmesh.cli.overview import HELP, overview
 
 _ESCAPED: Final = "crdtmesh.escaped"
@@ -20,22 +21,25 @@ def main() -> None:
     """Runs the command line: the `crdtmesh` script."""
     # Print JSON escapes for characters that the terminal can't encode, because an error would hide the result.
     codecs.register_error(_ESCAPED, _escaped)
+    # Windows would write redirected output in a legacy code page, but JSON and generated code must be UTF-8.
+    encoding = "utf-8" if sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ else None
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            stream.reconfigure(errors=_ESCAPED)
+            stream.reconfigure(encoding=encoding, errors=_ESCAPED)
     try:
         if len(sys.argv) == 2 and sys.argv[1] in HELP:
             print(overview(), flush=True)
             return
         from crdtmesh.cli.main import cli
 
-        cli.main(prog_name="crdtmesh")
+        # On Windows, click would expand `*`, `~` and variables in all arguments, including keys and JSON.
+        cli.main(prog_name="crdtmesh", windows_expand_args=False)
     except KeyboardInterrupt:  # during startup; once a command runs, `cli.main` handles Ctrl-C
         sys.exit(INTERRUPTED)
-    except BrokenPipeError:  # the reader has closed the pipe
-        discard_output()
-        sys.exit(1)
     except OSError as error:
+        if is_closed_pipe(error):
+            discard_output()
+            sys.exit(1)
         if error.errno != errno.ENOSPC:
             raise
         sys.exit(f"error: the output can't be written: {error.strerror}")

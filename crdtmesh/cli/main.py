@@ -10,12 +10,15 @@ from typing import Final, NoReturn
 import click
 
 from crdtmesh.cli.interrupts import INTERRUPTED
-from crdtmesh.cli.overview import COMMANDS, HELP, SUMMARY, WIDTH_MAX, overview
+from crdtmesh.cli.overview import COMMANDS, GROUPS, HELP, SUMMARY, WIDTH_MAX, overview
 from crdtmesh.errors import ConfigError, MeshError
 from crdtmesh.version import __version__, cores
 
 OUTPUT: Final = "crdtmesh.output"
 """Key in click's context for the value of `--format`, which also selects the format of errors."""
+
+# These commands run a node, or work on a node's files, which are protected by Unix permissions and locks.
+_UNIX_COMMANDS: Final = frozenset({"up", "trial", "demo", "backup", "restore", *GROUPS["Security"]})
 
 
 class _LazyGroup(click.Group):
@@ -35,6 +38,10 @@ class _LazyGroup(click.Group):
             from crdtmesh.config.settings import nearest
 
             ctx.fail(f"no such command {args[0]!r:.64}; {nearest(args[0], list(COMMANDS))}")
+        if args and args[0] in _UNIX_COMMANDS and set(args).isdisjoint(HELP) and not ctx.resilient_parsing:
+            from crdtmesh.common.operating_system import require_unix
+
+            require_unix(f"crdtmesh {args[0]}")
         return super().resolve_command(ctx, args)
 
     def get_help(self, ctx: click.Context) -> str:

@@ -1,17 +1,60 @@
-"""System calls that some platforms and some builds of Python lack, each with its fallback.
+"""The system calls that differ between Linux, macOS and Windows. `processes` has those that inspect other processes.
 
-conda-forge's Python is built against an old C library, and has neither `os.memfd_create` nor `os.pidfd_open`.
+Nodes run on Linux and macOS. Clients also run on Windows, so this module must be importable there, and must stay cheap
+to import. conda-forge's Python is built against an old C library, and lacks `os.memfd_create` and `os.pidfd_open` even
+on Linux.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
+import functools
 import os
 import select
-import tempfile
+import signal
+import socket
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from crdtmesh.errors import ConfigError
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
+if sys.platform != "win32":
+    import fcntl
+
+IS_WINDOWS: Final = sys.platform == "win32"
+
+SOCKET_PATH_SIZE_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
+"""The longest path of a Unix socket. `sun_path` has 108 bytes on Linux and 104 on macOS, including the final zero."""
+
+NO_FLOCK: Final = frozenset({errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.ENOTSUP, errno.EOPNOTSUPP})
+"""The errors of `lock_file` on a file system without such locks. The last two are different numbers on macOS."""
+
+# From macOS's <netinet/tcp.h>: drops a connection after retransmitting for this many seconds. Python lacks the name.
+_TCP_RXT_CONNDROPTIME: Final = 0x80
+_KEEPALIVE_PROBES: Final = 4
+
+
+def require_unix(feature: str) -> None:
+    """Refuses a feature that needs a node, or a node's files, on this machine if it runs Windows.
+
+    Raises:
+        ConfigError: this is Windows.
+    """
+    if IS_WINDOWS:
+        raise ConfigError(
+            f"{feature} needs Linux or macOS; on Windows, run it in WSL (wsl --install). "
+            "The Python client and the commands that call a running node work without WSL"
+        )
+
+
+# --- files
 
 
 @contextlib.contextmanager
@@ -20,20 +63,162 @@ def secret_file(data: bytes) -> Iterator[Path]:
 
     The file is in memory if possible. Otherwise it is in a temporary folder that only this user can read.
     """
-    if not hasattr(os, "memfd_create"):
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
+        with open(os.memfd_create("secret"), "wb") as file:
+            file.write(data)
+            file.flush()
+            yield Path(f"/proc/self/fd/{file.fileno()}")
+    else:
+        import tempfile
+
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder, "secret")
             path.write_bytes(data)
             yield path
-        return
-    with open(os.memfd_create("secret"), "wb") as file:
-        file.write(data)
-        file.flush()
-        yield Path(f"/proc/self/fd/{file.fileno()}")
+
+
+def sync(descriptor: int) -> None:
+    """Makes an open file or directory durable. On macOS, `fsync` alone would leave the data in the drive's cache.
+
+    Raises:
+        OSError: the data may not be durable.
+    """
+    if sys.platform == "darwin":
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            # Network file systems offer only `fsync`. After any other error, a successful `fsync` would prove nothing.
+            if error.errno not in (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL):
+                raise
+        else:
+            return
+    os.fsync(descriptor)
+
+
+def lock_file(descriptor: int, *, wait: bool, shared: bool = False) -> None:
+    """Locks an open file or directory until `unlock_file`, or until all copies of the descriptor are closed.
+
+    Raises:
+        BlockingIOError: another process holds the lock, and `wait` is False.
+        ConfigError: this is Windows.
+    """
+    if sys.platform == "win32":
+        require_unix("changing a node's files")
+    else:
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
+
+
+def unlock_file(descriptor: int) -> None:
+    """Releases the lock of `lock_file`, even if a forked process has a copy of the descriptor."""
+    if sys.platform != "win32":
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+# --- sockets
+
+
+def enable_keepalive(connection: socket.socket, *, gone_after_s: int) -> None:
+    """Makes the kernel close a TCP connection if its peer is unreachable for this long."""
+    options = [(socket.TCP_KEEPINTVL, max(1, gone_after_s // 2 // _KEEPALIVE_PROBES))]
+    options.append((socket.TCP_KEEPCNT, _KEEPALIVE_PROBES))
+    if sys.platform == "linux":
+        options += [(socket.TCP_KEEPIDLE, gone_after_s // 2), (socket.TCP_USER_TIMEOUT, gone_after_s * 1_000)]
+    elif sys.platform == "darwin":
+        options += [(socket.TCP_KEEPALIVE, gone_after_s // 2), (_TCP_RXT_CONNDROPTIME, gone_after_s)]
+    with contextlib.suppress(OSError):  # macOS refuses options for a connection that was already reset
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in options:
+            connection.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def hangup_probe(descriptor: int | None) -> Callable[[], object]:
+    """Returns a function whose result is true once the peer of a socket has closed. It neither reads nor blocks.
+
+    Without a socket, or on a system without `poll`, the result is always false.
+    """
+    if sys.platform == "win32" or descriptor is None or not hasattr(select, "poll"):
+        return bool
+    poller = select.poll()
+    if sys.platform == "linux":
+        poller.register(descriptor, getattr(select, "POLLRDHUP", 0))  # also detects a half-closed connection
+        return functools.partial(poller.poll, 0)
+    poller.register(descriptor, select.POLLIN)  # macOS reports a hangup only to a caller that waits for input
+    return lambda: any(events & select.POLLHUP for _, events in poller.poll(0))
+
+
+def loopback_remedy(host: str) -> str:
+    """Returns how to add a missing loopback address, or an empty string. Only macOS has just 127.0.0.1 by default."""
+    if sys.platform == "darwin" and host.startswith("127."):
+        return f"add it by: sudo ifconfig lo0 alias {host} up"
+    return ""
+
+
+# --- this process
+
+
+def after_fork(callback: Callable[[], object]) -> None:
+    """Registers a function that runs in each forked child. Windows has no fork."""
+    if sys.platform != "win32":
+        os.register_at_fork(after_in_child=callback)
+
+
+def termination_signals() -> list[int]:
+    """Returns the signals that ask this process to end, except for Ctrl-C and those that it ignores, as under nohup."""
+    numbers = [signal.SIGTERM]
+    if sys.platform != "win32":
+        numbers.append(signal.SIGHUP)
+    return [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]
+
+
+@contextlib.contextmanager
+def handling_signals(
+    loop: AbstractEventLoop, numbers: Iterable[int], handle: Callable[[int], object]
+) -> Iterator[None]:
+    """Calls `handle` on the event loop with the number of each of these signals. Use it in the main thread."""
+    with contextlib.ExitStack() as undo:
+        for number in numbers:
+            if IS_WINDOWS:  # its event loops have no signal handlers
+                before = signal.signal(number, lambda got, _: loop.call_soon_threadsafe(handle, got))
+                undo.callback(signal.signal, number, before)
+            else:
+                loop.add_signal_handler(number, handle, number)
+                undo.callback(loop.remove_signal_handler, number)
+        yield
+
+
+def resident_bytes() -> int:
+    """Returns the resident memory of this process in bytes, or 0 if that is unknown."""
+    if sys.platform != "linux":
+        import psutil  # type: ignore[import-untyped]
+
+        return int(psutil.Process().memory_info().rss)
+    try:
+        return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except (OSError, ValueError, IndexError):
+        return 0
+
+
+def open_descriptors() -> int:
+    """Returns the number of this process's open file descriptors.
+
+    Raises:
+        OSError: no descriptor is free for listing them.
+    """
+    return len(os.listdir("/proc/self/fd" if sys.platform == "linux" else "/dev/fd"))
+
+
+def has_display() -> bool:
+    """Returns whether a browser that this process starts would open a window in front of its user."""
+    if sys.platform in ("darwin", "win32"):
+        return "SSH_CONNECTION" not in os.environ
+    return bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
 
 
 def wait_for_exit(pid: int, *, fallback_s: float) -> None:
     """Blocks until a process has ended. If the system cannot report that, sleeps instead; the caller checks again."""
+    if sys.platform != "linux":
+        time.sleep(fallback_s)
+        return
     try:
         process = os.pidfd_open(pid)
     except ProcessLookupError:

@@ -22,6 +22,7 @@ from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.durations import durability_ms, duration_ms
 from crdtmesh.common.levels import Level, LevelInvalid, parse_level
 from crdtmesh.common.networks import AllowedNetwork
+from crdtmesh.common.operating_system import SOCKET_PATH_SIZE_BYTES_MAX
 from crdtmesh.crdts.registry import built_in
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.files import IdentityFolder
@@ -51,9 +52,6 @@ TTL_WAIT_S_MAX: Final = 366 * 86_400
 DOCUMENT_MB_MAX: Final = 64
 
 ENVIRONMENT_PREFIX: Final = "CRDTMESH_"
-
-# `sun_path` has 108 bytes, including the terminating zero.
-SOCKET_PATH_SIZE_BYTES_MAX: Final = 107
 
 # Each name costs one lookup per round. The membership layer has the same limit.
 DNS_NAMES_MAX: Final = 32
@@ -109,7 +107,8 @@ class NodeConfig:
         api_rate_max: requests and calls per second for each remote client; 0 means no limit.
         gossip_port: UDP and TCP; 0 picks a free port. Likewise `link_port`, `grpc_port` and `http_port` (TCP).
         join_port: TCP port at which new machines redeem invitations; open only on the machine with the CA's key.
-        socket: path of the gRPC Unix socket; at most 107 bytes. Default: `DATA_DIR/run/node.sock`.
+        socket: path of the gRPC Unix socket; at most 107 bytes, or 103 on macOS.
+            Default: `DATA_DIR/run/node.sock`.
         http_socket: path of the HTTP Unix socket, with the same limit. Default: `DATA_DIR/run/http.sock`.
         user_function_host: address or hostname at which the node calls actors that were registered by HTTP.
         user_function_port: the port for those calls.

@@ -8,7 +8,6 @@ users see their connections close, and the first of them starts a new node on th
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import logging
 import os
@@ -20,6 +19,7 @@ import time
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import lock_file, unlock_file
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.data.users_socket import PROTOCOL, Hello, read_hello, start_lock_of, users_socket_of
@@ -146,12 +146,12 @@ class Attachment:
         folder = self._users_socket.parent
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            lock = os.open(start_lock_of(self._users_socket), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            lock = os.open(start_lock_of(self._users_socket), os.O_RDWR | os.O_CREAT, 0o600)
         except OSError as error:
             raise StartError(f"{folder} can't be used: {error.strerror}; name another folder by data_dir") from None
         while True:
             try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                lock_file(lock, wait=False)
             except BlockingIOError:
                 if time.monotonic() > deadline:
                     os.close(lock)
@@ -251,7 +251,7 @@ class Attachment:
 
 def unlock(lock: int) -> None:
     """Releases the start lock explicitly. Closing alone would not release it while a fork has the same file open."""
-    fcntl.flock(lock, fcntl.LOCK_UN)
+    unlock_file(lock)
     os.close(lock)
 
 

@@ -19,6 +19,7 @@ import os
 from types import TracebackType
 from typing import Any, Final
 
+from crdtmesh.common.operating_system import require_unix
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file, settings_of
 from crdtmesh.embedding.attachment import Attachment
@@ -52,9 +53,10 @@ def embedded(
             and the environment.
 
     Raises:
-        ConfigError: a setting can't be used.
+        ConfigError: a setting can't be used, or this is Windows, where nodes do not run.
         TypeError: `actors` is neither of the two.
     """
+    require_unix("crdtmesh.embedded")
     if actors is not None and not isinstance(actors, System | str):
         raise TypeError(f"actors: expected a System, or the text 'module:system', got {actors!r:.64}")
     named = {**settings, "name": name, "actors": actors if isinstance(actors, str) else None}

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import os
 import secrets
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import lock_file, sync
 from crdtmesh.identity.errors import IdentityError
 
 # A chain of certificates takes 1 to 4 KiB each; nothing here is larger.
@@ -146,7 +146,7 @@ def locked(path: Path) -> Iterator[None]:
     except OSError as error:
         raise IdentityError(f"{path} can't be written: {error.strerror}") from None
     try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
+        lock_file(handle, wait=True)
         yield
     finally:
         os.close(handle)
@@ -167,7 +167,7 @@ def append_line(path: Path, line: str) -> None:
             data = b"\n" * is_torn + f"{line}\n".encode()
             if os.write(handle, data) < len(data):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            os.fsync(handle)
+            sync(handle)
         finally:
             os.close(handle)
     except OSError as error:
@@ -200,7 +200,7 @@ def _write_synced(path: Path, data: bytes) -> None:
         with os.fdopen(handle, "wb") as file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            sync(file.fileno())
     except BaseException:
         path.unlink(missing_ok=True)
         raise
@@ -211,6 +211,6 @@ def _sync_folder(path: Path) -> None:
     with contextlib.suppress(OSError):
         handle = os.open(path, os.O_RDONLY)
         try:
-            os.fsync(handle)
+            sync(handle)
         finally:
             os.close(handle)

@@ -95,6 +95,8 @@ class _Writer(threading.Thread):
             left = self._records.qsize()
             self.join(STANDSTILL_S)
             if self.is_alive() and self._records.qsize() == left:
+                if sys.platform == "win32":  # nothing interrupts a write there; the thread ends with the process
+                    return
                 self._give_up()
 
     def _give_up(self) -> None:
@@ -102,8 +104,8 @@ class _Writer(threading.Thread):
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, self._target.stream.fileno())
         os.close(nowhere)
-        signal.signal(signal.SIGURG, lambda *_: None)
-        if self.ident is not None:
+        if sys.platform != "win32" and self.ident is not None:
+            signal.signal(signal.SIGURG, lambda *_: None)
             signal.pthread_kill(self.ident, signal.SIGURG)
 
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from collections.abc import Callable
-from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import resident_bytes
 from crdtmesh.observability import logs
 from crdtmesh.observability.memory_limits import memory_bytes
 
@@ -18,16 +17,6 @@ CHECK_INTERVAL_S: Final = 1.0
 
 # The rest is left for the page cache, the actor host and other processes.
 DEFAULT_SHARE: Final = 0.5
-
-_STATM: Final = Path("/proc/self/statm")
-
-
-def resident_bytes() -> int:
-    """Returns the resident memory of this process in bytes, or 0 if that is unknown."""
-    try:
-        return int(_STATM.read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, ValueError, IndexError):
-        return 0
 
 
 def default_bytes_max() -> int:

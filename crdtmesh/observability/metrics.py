@@ -8,6 +8,8 @@ The node's counters are read at each scrape. Only durations are recorded as they
 
 from __future__ import annotations
 
+import sys
+import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
@@ -20,6 +22,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
+from crdtmesh.common.operating_system import resident_bytes
 from crdtmesh.observability.work import Work, work_families
 
 if TYPE_CHECKING:
@@ -162,12 +165,20 @@ _GOING_DOWN: Final[Mapping[str, _Family]] = {
 }
 
 
+class _ProcessBasics(Collector):
+    """CPU time and memory under their usual names, for systems on which `ProcessCollector` finds no /proc."""
+
+    def collect(self) -> Iterator[Metric]:
+        yield CounterMetricFamily("process_cpu_seconds", "User and system CPU time in seconds.", time.process_time())
+        yield GaugeMetricFamily("process_resident_memory_bytes", "Resident memory size in bytes.", resident_bytes())
+
+
 class Metrics:
     """The metrics of one node."""
 
     def __init__(self, *, node: str, version: str, gauges: Callable[[], Gauges], counts: Callable[[], Counts]) -> None:
         self._registry = CollectorRegistry(auto_describe=False)
-        ProcessCollector(registry=self._registry)
+        self._registry.register(ProcessCollector(registry=None) if sys.platform == "linux" else _ProcessBasics())
         self._registry.register(_NodeCollector(node, version, gauges, counts))
         self._requests = _Durations(
             "http_server_request_duration_seconds",

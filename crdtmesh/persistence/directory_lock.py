@@ -7,13 +7,12 @@ node runs, a second node can create and lock a new file, but it still can't lock
 from __future__ import annotations
 
 import contextlib
-import errno
-import fcntl
 import os
 import time
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import NO_FLOCK, lock_file
 from crdtmesh.persistence.errors import StoreInUse
 
 LOCK_NAME: Final = "lock"
@@ -36,7 +35,7 @@ class DirectoryLock:
         self._held = contextlib.ExitStack()
         with contextlib.ExitStack() as opened:
             for path, flags in ((directory / LOCK_NAME, os.O_RDWR | os.O_CREAT), (directory, os.O_RDONLY)):
-                descriptor = os.open(path, flags | os.O_CLOEXEC, 0o600)
+                descriptor = os.open(path, flags, 0o600)
                 opened.callback(os.close, descriptor)
                 _take(descriptor, patience_s=_CLEANER_S if path == directory else patience_s)
             self._held = opened.pop_all()
@@ -73,14 +72,14 @@ def _take(descriptor: int, *, patience_s: float) -> None:
     until_s = time.monotonic() + patience_s
     while True:
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_file(descriptor, wait=False)
         except BlockingIOError:
             if time.monotonic() >= until_s:
                 raise
             time.sleep(_RETRY_S)
         except OSError as error:
             # NFS can only lock descriptors that are open for writing, which a directory never is.
-            if error.errno not in (errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.EOPNOTSUPP):
+            if error.errno not in NO_FLOCK:
                 raise
             return
         else:

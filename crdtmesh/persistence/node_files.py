@@ -8,6 +8,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import sync
 from crdtmesh.persistence.store_files import sync_names
 from crdtmesh.persistence.threaded import ThreadedStore
 
@@ -59,7 +60,7 @@ class NodeFiles:
             with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
                 file.write(data)
                 file.flush()
-                os.fsync(file.fileno())
+                sync(file.fileno())
             draft.replace(path)
             sync_names(self._folder)
 

@@ -162,6 +162,7 @@ class _SqliteBackend:
 
     def _connect(self) -> None:
         connection = self._opened = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+        connection.execute("PRAGMA fullfsync=ON")  # on macOS, a plain sync leaves a commit in the drive's cache
         connection.execute("PRAGMA journal_mode=WAL")
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute(f"PRAGMA journal_size_limit={LOG_FILE_BYTES_KEPT}")

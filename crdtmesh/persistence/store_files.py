@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.common.operating_system import sync
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import (
     CorruptRecord,
@@ -131,6 +132,7 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
     connection = sqlite3.connect(draft, isolation_level=None)
     try:
         connection.execute(f"PRAGMA page_size={PAGE_SIZE_BYTES}")
+        connection.execute("PRAGMA fullfsync=ON")
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute("BEGIN IMMEDIATE")
         for statement in SCHEMA:
@@ -217,7 +219,7 @@ def secure_log(path: Path) -> None:
             at = 0
             while piece := os.pread(file.fileno(), _PIECE_BYTES, at):
                 at += os.pwrite(file.fileno(), piece, at)
-            os.fsync(file.fileno())
+            sync(file.fileno())
         sync_names(path.parent)
     except OSError as error:
         raise StoreUnusable(
@@ -229,7 +231,7 @@ def sync_names(folder: Path) -> None:
     """Makes the renames in a folder durable."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        sync(descriptor)
     finally:
         os.close(descriptor)
 

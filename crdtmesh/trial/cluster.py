@@ -63,7 +63,7 @@ class TrialNode(LocalNode):
             StartError: as for `start`.
         """
         self.condition = "starting"
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        ours, theirs = socket.socketpair()
         with theirs:
             if self._control is not None:  # left over from a process that exited by itself
                 self._control.close()
@@ -82,7 +82,7 @@ class TrialNode(LocalNode):
         """Sends the node its table of unreachable peers, which maps names to gossip addresses."""
         if self._control is not None:
             with contextlib.suppress(OSError):  # the node is down, and gets the table when it starts
-                self._control.send(json.dumps(table).encode())
+                self._control.sendall(json.dumps(table).encode() + b"\n")
 
     async def end(self, *, kindly: bool) -> None:
         """Stops the node gracefully if `kindly` is set, and otherwise kills it."""

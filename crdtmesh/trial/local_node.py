@@ -216,7 +216,7 @@ def _port(address: str) -> str:
 
 
 def _signal_group(pid: int, number: int, *, whole: bool) -> None:
-    with contextlib.suppress(ProcessLookupError):
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for a group of zombies
         if whole:
             os.killpg(pid, number)
         else:

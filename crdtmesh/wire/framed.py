@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import select
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Final, cast
+
+from crdtmesh.common.operating_system import hangup_probe
 
 SHORTCUT_METADATA: Final = "crdtmesh-shortcut"
 """The metadata name under which a call presents the key of its shortcut connection."""
@@ -27,9 +28,6 @@ the limit leaves as much again for the rest of a batch.
 _UNREAD_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX
 
 _HEADER_BYTES: Final = 4
-
-# On Linux, this also detects a half-closed connection.
-_HANGUP: Final = getattr(select, "POLLRDHUP", 0)
 
 Take = Callable[[bytes], Awaitable[None] | None]
 """Handles a message. Returns an awaitable that must complete before the next message, or None."""
@@ -51,7 +49,7 @@ class FramedConnection(asyncio.Protocol):
         self._room: asyncio.Future[None] | None = None
         self._is_paused = False
         self._is_ended = False
-        self._hangup = select.poll()
+        self._has_hung_up = hangup_probe(None)
 
     async def read(self) -> bytes | None:
         """Returns the next message, or None if the other end has closed or violated the protocol."""
@@ -98,7 +96,7 @@ class FramedConnection(asyncio.Protocol):
     @property
     def is_ended(self) -> bool:
         """Whether the other end has closed, even if the event loop has not noticed it yet."""
-        return self._is_ended or bool(self._hangup.poll(0))
+        return self._is_ended or bool(self._has_hung_up())
 
     def send(self, message: bytes) -> None:
         """Sends a message. On a closed connection this does nothing, and the reading side reports the closure."""
@@ -132,7 +130,7 @@ class FramedConnection(asyncio.Protocol):
         """The connection is up."""
         self._transport = cast("asyncio.Transport", transport)
         if (socket := transport.get_extra_info("socket")) is not None:
-            self._hangup.register(socket.fileno(), _HANGUP)
+            self._has_hung_up = hangup_probe(socket.fileno())
 
     def data_received(self, data: bytes) -> None:
         """Splits received bytes into messages."""

@@ -44,7 +44,9 @@ async def schedule(
 def own_zone() -> str:
     """Returns this machine's time zone, from `TZ` or /etc/localtime; UTC if neither names a zone."""
     named = os.environ.get("TZ", "").removeprefix(":")
-    for name in (named, os.path.realpath("/etc/localtime").partition("zoneinfo/")[2]):
+    # On macOS, the folder may be named `zoneinfo.default`.
+    linked = os.path.realpath("/etc/localtime").partition("/zoneinfo")[2].partition("/")[2]
+    for name in (named, linked):
         try:
             if name and name != "localtime":
                 return parse_cron("@daily", name).zone

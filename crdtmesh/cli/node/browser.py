@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from typing import Final
 
 import click
+
+from crdtmesh.common.operating_system import has_display
 
 open_option: Final = click.option(
     "--open/--no-open", "is_opened", default=True, help="Open the web UI in a browser, if a display is available."
@@ -17,6 +18,6 @@ def open_page(address: str, *, is_wanted: bool) -> None:
     """Shows a page, unless there is only a terminal, which a text browser would take over."""
     import webbrowser
 
-    if is_wanted and (os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY")):
+    if is_wanted and has_display():
         with contextlib.suppress(webbrowser.Error):
             webbrowser.open(address)

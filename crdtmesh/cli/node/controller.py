@@ -12,6 +12,7 @@ import click
 
 from crdtmesh.cli.support.client import DefaultGroup
 from crdtmesh.cli.support.options import format_option
+from crdtmesh.common.operating_system import require_unix
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 
@@ -34,6 +35,7 @@ def run(node_image: str, log_level: str, output: str) -> None:
 
     Runs in the pod that deploy/kubernetes/controller.yaml installs.
     """
+    require_unix("crdtmesh controller run")
     _require("kopf")
     import asyncio
     import logging
@@ -71,6 +73,8 @@ def render(files: tuple[BinaryIO, ...], node_image: str, secrets: Path | None, o
     from crdtmesh.controller import render as rendering
     from crdtmesh.controller.fields import Rejected
 
+    if secrets is not None:
+        require_unix("--secrets")
     documents = []
     for file in files:
         try:
@@ -92,6 +96,7 @@ def render(files: tuple[BinaryIO, ...], node_image: str, secrets: Path | None, o
 @click.pass_context
 def node(context: click.Context) -> None:
     """Run the node of a pod. The controller's pods start with this command; it is `up` with the pod's voter plan."""
+    require_unix("crdtmesh controller node")
     from crdtmesh.cli.node import up
     from crdtmesh.controller import sidecar
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import socket
@@ -11,11 +10,11 @@ from pathlib import Path
 from typing import Final
 
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.common.operating_system import wait_for_exit
+from crdtmesh.common.operating_system import lock_file, wait_for_exit
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.node.data.users_socket import Hello, read_hello, start_lock_of, users_socket_of
 
-# Polling interval while an embedded node starts or stops, and on kernels without pidfd.
+# Polling interval while an embedded node starts or stops, and on systems without pidfd.
 _PERIOD_S: Final = 0.2
 
 
@@ -49,7 +48,7 @@ def _is_starting(users_socket: Path) -> bool:
     """Returns whether a process holds the start lock of an embedded node."""
     try:
         with start_lock_of(users_socket).open("rb") as lock:
-            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            lock_file(lock.fileno(), wait=False, shared=True)
     except BlockingIOError:
         return True
     except OSError:

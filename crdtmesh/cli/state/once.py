@@ -26,6 +26,7 @@ import click
 
 from crdtmesh.cli.support.client import client_command, split_name, ttl_s
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 
@@ -143,25 +144,21 @@ class _Claims:
 async def _run(command_line: tuple[str, ...]) -> int:
     """Runs a command and returns its exit code. Forwards SIGTERM and SIGHUP to it."""
     process: asyncio.subprocess.Process | None = None
-    told: list[signal.Signals] = []
+    early: list[int] = []
 
-    def tell(number: signal.Signals) -> None:
-        told.append(number)
-        if process is not None:
+    def forward(number: int) -> None:
+        if number == signal.SIGINT:  # the terminal sends it to the command too, whose exit code must still be recorded
+            return
+        if process is None:
+            early.append(number)
+        else:
             process.send_signal(number)
 
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # `nohup` ignores SIGHUP
-            loop.add_signal_handler(number, tell, number)
-    # The terminal sends Ctrl-C to the command too. This process ignores it, because it must still record the exit code.
-    loop.add_signal_handler(signal.SIGINT, lambda: None)
-    process = await asyncio.create_subprocess_exec(*command_line)
-    for number in told:  # signals that arrived before the process existed
-        process.send_signal(number)
-    code = await process.wait()
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
-        loop.remove_signal_handler(number)
+    with handling_signals(asyncio.get_running_loop(), (*termination_signals(), signal.SIGINT), forward):
+        process = await asyncio.create_subprocess_exec(*command_line)
+        for number in early:
+            process.send_signal(number)
+        code = await process.wait()
     return code if code >= 0 else 128 - code  # as shells report a signal
 
 

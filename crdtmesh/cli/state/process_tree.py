@@ -1,65 +1,162 @@
-"""Finds and signals the descendants of a process, using /proc.
+"""The processes of a command that `crdtmesh lock` runs, none of which may outlive the lock.
 
-Run as a program, this module is the guard of `crdtmesh lock`. If the process that holds the lock is killed, the lock
-soon passes to another holder, so the guard ends the command.
-
-The first line of the guard's input is an environment variable that identifies the command and its descendants, such as
-`CRDTMESH_LOCK_TOKEN=7`. Any further text means that the command ended normally. If the input closes without further
-text, the lock's process was killed.
+If the process that holds the lock is killed, the lock soon passes to another holder, so a guard then ends the command.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import signal
+import subprocess
 import sys
-import time
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
 from pathlib import Path
+from typing import Final
+
+from crdtmesh.common import processes
 
 # Time from SIGTERM to SIGKILL. Another holder may already have the lock during this time.
-ENDING_S = 5.0
-_POLL_S = 0.05
+ENDING_S: Final = 5.0
+
+# SIGKILL is repeated at this interval, because a process may start children while it is being killed.
+_KILL_AGAIN_S: Final = 0.1
+
+# A scan of all processes takes some tens of milliseconds.
+_SCAN_INTERVAL_S: Final = 1.0
+
+_PR_SET_CHILD_SUBREAPER: Final = 36
 
 
-def children(pid: int) -> list[int]:
-    """Returns the children of a process, including adopted orphans."""
+class ProcessTree(ABC):
+    """A command and its descendants. Create it before the command starts, and call `close` at the end.
+
+    Attributes:
+        marker: the name of a variable that must be in the command's environment.
+    """
+
+    def __init__(self) -> None:
+        self.marker = processes.new_marker("LOCK_HOLDER")
+        self._guard = subprocess.Popen(  # noqa: S603 - our own program
+            processes.guard_command(self.marker, grace_s=ENDING_S),
+            stdin=subprocess.PIPE,
+            bufsize=0,
+            start_new_session=True,
+        )
+
+    def add(self, pid: int) -> None:
+        """Records the command's first process, which may clear its environment."""
+        self._report(pid)
+
+    async def wait(self, command: asyncio.subprocess.Process) -> int:
+        """Waits for the command's first process, and returns its exit code."""
+        return await command.wait()
+
+    def send(self, number: int) -> None:
+        """Sends a signal to all processes of the command."""
+        processes.send(number, self._running())
+
+    async def end(self, command: asyncio.subprocess.Process) -> None:
+        """Ends all remaining processes of the command: SIGTERM first, and SIGKILL after `ENDING_S`."""
+        self.send(signal.SIGTERM)
+        ended = asyncio.ensure_future(self._ended(command))
+        try:
+            await asyncio.wait((ended,), timeout=ENDING_S)
+        finally:
+            while not ended.done():
+                self.send(processes.KILL)
+                await asyncio.wait((ended,), timeout=_KILL_AGAIN_S)
+
+    def close(self) -> None:
+        """Stops the guard."""
+        with self._guard:
+            self._guard.kill()
+
+    def _report(self, pid: int) -> None:
+        assert self._guard.stdin is not None
+        with contextlib.suppress(OSError):  # the guard was killed
+            self._guard.stdin.write(b"%d\n" % pid)
+
+    @abstractmethod
+    def _running(self) -> list[int]:
+        """Returns the ids of the command's processes."""
+
+    @abstractmethod
+    async def _ended(self, command: asyncio.subprocess.Process) -> None:
+        """Returns when no process of the command is left."""
+
+
+class _AdoptedTree(ProcessTree):
+    """For Linux: this process becomes a subreaper, so it adopts the command's orphans and none can escape."""
+
+    def __init__(self) -> None:
+        import ctypes
+
+        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        super().__init__()
+        # Not part of the command: the guard, and children of a program that runs this CLI in-process.
+        self._others = frozenset(_children(os.getpid()))
+
+    def _roots(self) -> list[int]:
+        return [pid for pid in _children(os.getpid()) if pid not in self._others]
+
+    def _running(self) -> list[int]:
+        found = self._roots()
+        for pid in found:
+            found += _children(pid)
+        return list(dict.fromkeys(found))
+
+    async def _ended(self, command: asyncio.subprocess.Process) -> None:
+        def reap() -> None:
+            # Read twice: /proc may omit a child while another child exits.
+            while roots := self._roots() or self._roots():
+                with contextlib.suppress(ChildProcessError):
+                    os.waitpid(roots[0], 0)
+
+        await command.wait()
+        await asyncio.to_thread(reap)
+
+
+class _ScannedTree(ProcessTree):
+    """For systems without subreapers: orphans are found by the marker, or because a scan saw them with their parent."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._descendants = processes.Descendants(self._guard.pid, self.marker)
+        self._reported: set[int] = set()
+
+    def add(self, pid: int) -> None:
+        super().add(pid)
+        self._descendants.add(pid)
+
+    async def wait(self, command: asyncio.subprocess.Process) -> int:
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_SCAN_INTERVAL_S):
+                    return await command.wait()
+            self._running()
+
+    def _running(self) -> list[int]:
+        found = self._descendants.find()
+        for pid in set(found) - self._reported:
+            self._report(pid)
+        self._reported = set(found)
+        return found
+
+    async def _ended(self, command: asyncio.subprocess.Process) -> None:
+        await command.wait()
+        while self._running():  # noqa: ASYNC110 - only a parent can wait for a process
+            await asyncio.sleep(_KILL_AGAIN_S)
+
+
+def new_tree() -> ProcessTree:
+    """Starts the guard, and returns the kind of tree that this system supports."""
+    return _AdoptedTree() if sys.platform == "linux" else _ScannedTree()
+
+
+def _children(pid: int) -> list[int]:
+    """Returns the children of a process on Linux, including adopted orphans."""
     with contextlib.suppress(OSError):  # the process has exited
         return [int(each) for path in Path(f"/proc/{pid}/task").glob("*/children") for each in path.read_text().split()]
     return []
-
-
-def tell(number: int, pids: Iterable[int]) -> None:
-    """Sends a signal to these processes and all their descendants."""
-    found = [*pids]
-    for pid in found:
-        found += children(pid)
-    for pid in dict.fromkeys(found):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
-
-
-def _having(variable: bytes) -> list[int]:
-    """Returns the processes whose environment is readable by this user and contains `variable`."""
-    found = []
-    for path in Path("/proc").glob("[0-9]*/environ"):
-        with contextlib.suppress(OSError):
-            if variable in path.read_bytes().split(b"\0"):
-                found.append(int(path.parent.name))
-    return found
-
-
-def _guard() -> None:
-    variable = sys.stdin.buffer.readline().rstrip(b"\n")
-    if sys.stdin.buffer.read() or not variable:
-        return
-    tell(signal.SIGTERM, _having(variable))
-    until_s = time.monotonic() + ENDING_S
-    while (left := _having(variable)) and time.monotonic() < until_s:
-        time.sleep(_POLL_S)
-    tell(signal.SIGKILL, left)
-
-
-if __name__ == "__main__":
-    _guard()

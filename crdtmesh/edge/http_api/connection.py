@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import socket
 from collections.abc import AsyncGenerator, Awaitable
 from typing import Final, Protocol, cast
 
+from crdtmesh.common.operating_system import enable_keepalive
 from crdtmesh.edge.http_api.request import Reply, Request, WholeRequest, read_head, write_reply
 from crdtmesh.observability import logs
 
@@ -27,8 +27,6 @@ GONE_AFTER_S: Final = 120
 
 Phones and laptops leave a network without notice, and a quiet stream would otherwise keep its connection forever.
 """
-
-_KEEPALIVE_PROBES: Final = 4
 
 _FAILED: Final = Reply(500, (("Content-Type", "text/plain; charset=utf-8"),), b"the node failed; see its log")
 
@@ -86,8 +84,8 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Registers the connection with its server, and enables TCP keepalive."""
         self._transport = cast("asyncio.Transport", transport)
-        if self.is_by_network:
-            _enable_keepalive(transport.get_extra_info("socket"))
+        if self.is_by_network and (client := transport.get_extra_info("socket")) is not None:
+            enable_keepalive(client, gone_after_s=GONE_AFTER_S)  # this still applies after `hand_over`
         self._server.began(self)
 
     def data_received(self, data: bytes) -> None:
@@ -207,17 +205,3 @@ class Connection(asyncio.Protocol):
         self.waits_since_s = self._loop.time()
         if self._is_writable:
             self._go_on()
-
-
-def _enable_keepalive(client: socket.socket | None) -> None:
-    """Makes the kernel close the connection if the client disappears. This still applies after `hand_over`."""
-    if client is None:
-        return
-    client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in (
-        (socket.TCP_KEEPIDLE, GONE_AFTER_S // 2),
-        (socket.TCP_KEEPINTVL, max(1, GONE_AFTER_S // 2 // _KEEPALIVE_PROBES)),
-        (socket.TCP_KEEPCNT, _KEEPALIVE_PROBES),
-        (socket.TCP_USER_TIMEOUT, GONE_AFTER_S * 1_000),
-    ):
-        client.setsockopt(socket.IPPROTO_TCP, option, value)

@@ -114,7 +114,7 @@ class HostProcess:
         child = self._child
         if child is None or child.returncode is not None:
             return
-        with contextlib.suppress(ProcessLookupError):
+        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for a group of zombies
             child.terminate()
             try:
                 await asyncio.wait_for(child.wait(), max(STOP_TIMEOUT_S_MIN, self._stop_timeout_s - waited_s))

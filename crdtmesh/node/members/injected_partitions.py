@@ -28,8 +28,8 @@ class InjectedPartitions:
     """The latest table of unreachable peers that the supervisor has sent.
 
     Args:
-        control: the inherited end of a `SOCK_SEQPACKET` socket pair. The first table is already queued on it when the
-            process starts.
+        control: the inherited end of a socket pair, with a table on each line. The first table is already queued on it
+            when the process starts.
 
     Attributes:
         names: the nodes that can't be reached.
@@ -41,6 +41,7 @@ class InjectedPartitions:
         self.addresses: frozenset[gossip.Endpoint] = frozenset()
         self._control = control
         self._links: _PartitionedLinks | None = None
+        self._partial = b""
         self._read(control.recv(TABLE_SIZE_BYTES_MAX))
         control.setblocking(False)
 
@@ -68,17 +69,20 @@ class InjectedPartitions:
         return _PartitionedTransport(bind, self)
 
     def _receive(self, on_orphaned: Callable[[], None]) -> None:
-        message = self._control.recv(TABLE_SIZE_BYTES_MAX)
-        if message:
-            self._read(message)
+        data = self._control.recv(TABLE_SIZE_BYTES_MAX)
+        if data:
+            self._read(data)
             if self._links is not None:
                 self._links.cut(self.names)
         else:
             asyncio.get_running_loop().remove_reader(self._control.fileno())
             on_orphaned()
 
-    def _read(self, message: bytes) -> None:
-        table: Mapping[str, str] = json.loads(message or b"{}")
+    def _read(self, data: bytes) -> None:
+        *lines, self._partial = (self._partial + data).split(b"\n")
+        if not lines:
+            return
+        table: Mapping[str, str] = json.loads(lines[-1])
         self.names = frozenset(table)
         self.addresses = frozenset(gossip.parse_endpoint(address, default_port=0) for address in table.values())
 

@@ -13,6 +13,7 @@ from typing import Final
 import ifaddr
 
 from crdtmesh.common.networks import address_failure
+from crdtmesh.common.operating_system import loopback_remedy
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.errors import ConfigError, StartError
 
@@ -131,9 +132,8 @@ def require_own(config: NodeConfig) -> None:
             if error.errno != errno.EADDRNOTAVAIL:
                 continue  # the server that binds this address reports the error
             own = ", ".join(filter(_is_externally_usable, addresses())) or "none beyond loopback"
-            raise ConfigError(
-                f"{setting}: {host} is no address of this machine, which has {own}; set it by {how_to_set(setting)}"
-            ) from None
+            remedy = loopback_remedy(host) or f"set it by {how_to_set(setting)}"
+            raise ConfigError(f"{setting}: {host} is no address of this machine, which has {own}; {remedy}") from None
 
 
 def link_port_taken(config: NodeConfig, error: OSError) -> StartError:

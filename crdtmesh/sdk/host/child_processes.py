@@ -1,4 +1,9 @@
-"""Child processes of handlers: forks get default signal handling, and all children end with their host."""
+"""Child processes of handlers: forks get default signal handling, and all children end with their host.
+
+A guard (`common.processes`) ends them. After a crash of the host they have a new parent, so the guard finds them in
+three further ways: by the ids that the forks report, by a variable in the environment of the programs that the host
+ran, and by the host's session if it has its own. This module is not used on Windows.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +12,18 @@ import logging
 import os
 import signal
 import subprocess
-import sys
 import threading
 from typing import Final
 
+from crdtmesh.common import processes
 from crdtmesh.observability import logs
-from crdtmesh.sdk.host import child_guard
 
 log = logging.getLogger("crdtmesh.sdk.host")
 
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
+
+GRACE_S: Final = 1.0
+"""Time between SIGTERM and SIGKILL. The job of a child may start again on another host at any moment."""
 
 
 class ChildProcesses:
@@ -31,7 +38,7 @@ class ChildProcesses:
         self._pipe: int | None = None
         self._guard: subprocess.Popen[bytes] | None = None
         try:
-            self._start_guard(os.getpid() if is_supervised and os.getsid(0) == os.getpid() else -1)
+            self._start_guard(os.getpid() if is_supervised and os.getsid(0) == os.getpid() else processes.NOBODY)
         except OSError as error:
             logs.event(log, logging.WARNING, "host.children_unguarded", reason=str(error))
         os.register_at_fork(before=self._before_fork, after_in_parent=self._unblock, after_in_child=self._in_fork)
@@ -41,16 +48,15 @@ class ChildProcesses:
         self._close_pipe()
         if self._guard is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                self._guard.wait(2 * child_guard.GRACE_S)
+                self._guard.wait(2 * GRACE_S)
 
     def _start_guard(self, session: int) -> None:
-        # The id is in the name, so that nested hosts carry both variables. Unknown `CRDTMESH_*` names are errors.
-        marker = f"ACTOR_HOST_{os.urandom(8).hex().upper()}"
+        marker = processes.new_marker("ACTOR_HOST")  # unknown `CRDTMESH_*` names are errors
         reader, self._pipe = os.pipe()
         os.set_blocking(self._pipe, False)
         try:
             self._guard = subprocess.Popen(  # noqa: S603 - our own program
-                [sys.executable, "-I", "-S", child_guard.__file__, str(os.getpid()), marker, str(session)],
+                processes.guard_command(marker, grace_s=GRACE_S, parent=os.getpid(), session=session),
                 stdin=reader,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,

@@ -25,6 +25,7 @@ from typing import Any, Final
 
 import grpc
 
+from crdtmesh.common.operating_system import IS_WINDOWS
 from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.system import System
@@ -200,11 +201,13 @@ def main(arguments: Sequence[str] | None = None, *, owns_process: bool = False) 
     options = parser().parse_args(arguments)
     stop_logs = logs.configure(options.log_level, as_json=options.log_format == "json")
     stop_traces = tracing.set_up(f"{options.system}/{os.getpid()}")
-    children = ChildProcesses(is_supervised=options.parent_pid is not None) if owns_process else None
+    is_guarded = owns_process and not IS_WINDOWS
+    children = ChildProcesses(is_supervised=options.parent_pid is not None) if is_guarded else None
 
     def stopped() -> None:
         if children is not None:
             children.end()
+        if owns_process:
             _exit_after(_EXIT_TIMEOUT_S)
 
     try:
@@ -316,7 +319,8 @@ def _stop_on_signals(host: Host) -> None:
 
     for number in STOP_SIGNALS:
         # The loop's handler is replaced, but its wakeup descriptor stays: a signal may reach any thread.
-        loop.add_signal_handler(number, lambda: None)
+        if not IS_WINDOWS:  # there, the loop sets that descriptor by itself
+            loop.add_signal_handler(number, lambda: None)
         signal.signal(number, stop)
 
 

@@ -18,6 +18,7 @@ from typing import Any, Final
 import grpc
 import grpc.aio
 
+from crdtmesh.common.operating_system import after_fork
 from crdtmesh.common.pem_files import openssl_path, pem
 from crdtmesh.common.text_files import UnreadableText, decode, saved_path, saved_value
 from crdtmesh.identity.names import SERVER_NAME
@@ -65,7 +66,7 @@ class _Process:
         cls.is_forked_after_connect = cls.has_opened
 
 
-os.register_at_fork(after_in_child=_Process.forked)
+after_fork(_Process.forked)
 
 _NAME: Final = re.compile(r"(?![\d.]*$)[^:\[\]/\s]+")
 """Matches a host name, but not an IP address or a path."""

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import grpc.aio
 
+from crdtmesh.common.operating_system import IS_WINDOWS
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
 from crdtmesh.wire.framed import SHORTCUT_METADATA, FramedConnection
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, shortcuts_pb2_grpc
@@ -59,6 +60,8 @@ def is_ended(call: Any) -> bool:
 
 
 async def _connect(channel: Any) -> tuple[str, FramedConnection] | None:
+    if IS_WINDOWS:  # asyncio has no Unix sockets there, but a node in WSL would offer one
+        return None
     try:
         with kept_cancellation():
             offer = await shortcuts_pb2_grpc.ShortcutsStub(channel).Open(shortcuts_pb2.OpenShortcutRequest())

@@ -19,14 +19,25 @@ from crdtmesh.node.members.injected_partitions import InjectedPartitions
 @pytest.fixture
 def control() -> Iterator[tuple[socket.socket, InjectedPartitions]]:
     """The supervisor's end, and the table of the node at the other."""
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    ours.send(b"{}")
+    ours, theirs = socket.socketpair()
+    ours.send(b"{}\n")
     with ours, theirs:
         yield ours, InjectedPartitions(theirs)
 
 
 def tell(ours: socket.socket, **table: str) -> None:
-    ours.send(json.dumps(table).encode())
+    ours.send(json.dumps(table).encode() + b"\n")
+
+
+async def test_latest_whole_table_wins_however_the_stream_is_split(control):
+    ours, partitions = control
+    async with contextlib.AsyncExitStack() as closing:
+        partitions.links(closing, lambda: None)
+        for data, expected in ((b'{"a": "10.0.0.1:1"}\n{"b": "10.0.0.2:1"}\n{"c": ', "b"), (b'"10.0.0.3:1"}\n', "c")):
+            ours.send(data)
+            for _ in range(3):
+                await asyncio.sleep(0)
+            assert {expected} == partitions.names
 
 
 class End:
