@@ -54,7 +54,7 @@ CRDTS = (
     _fault("write does not supersede", "registers.register_lww", "dot, store)", "dot, ())"),
     _fault("ballot does not supersede", "core.dot_funs", "dot, superseded)", "dot, ())"),
     _fault("removal takes no dot", "core.dot_funs", "(mutation.next_dot(), *store)", "store"),
-    _fault("absorb keeps what was removed", "core.stores", "in spoken_dots(store, delta_context):", "in ():"),
+    _fault("absorb keeps what was removed", "core.stores", "in dots_in_context(store, delta_context):", "in ():"),
     _fault("join brings back what was removed", "core.stores", "ours - kept if d not in b_context", "ours"),
     _fault(
         "index is not kept up", "core.stores", "                    index[theirs] = key\n", "                    pass\n"
@@ -215,13 +215,13 @@ CRDTS = (
     _fault(
         "first content alone is read", "maps.map_uw", "in enumerate(contents):", "in enumerate(list(contents)[:1]):"
     ),
-    _fault("beaten updates count", "maps.map_rw", "if standing <= seen else", "if True else"),
+    _fault("beaten updates count", "maps.map_rw", "if removals <= seen else", "if True else"),
     _fault("removal forgets what it has seen", "maps.map_rw", "(dot, *self.dots(store))", "(dot,)"),
     _fault("own beaten sum comes back", "maps.map_rw", "for inner in beaten for dot", "for inner in () for dot"),
     _fault(
         "update forgets which removals it has seen",
         "maps.map_rw",
-        "_entry(kind, _standing(store))",
+        "_entry(kind, _live_removals(store))",
         "_entry(kind, frozenset())",
     ),
     _fault(

@@ -32,7 +32,7 @@ def _is_in(module: Any) -> Callable[[str], bool]:
 def _has_page(name: str) -> bool:
     """A page that names every operation and what it reads as, with concurrent operations drawn."""
     page = PAGES.get(f"# {name}", "")
-    is_whole = "─ meet" in page and "reads as" in page.lower()
+    is_whole = "─ sync" in page and "reads as" in page.lower()
     operations = registry.get(name).operations.items()
     return is_whole and all(f"`{operation}({', '.join(names)})`" in page for operation, names in operations)
 

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 # Items between two pauses. The most expensive items, entries of a map of maps, take 6 µs each.
-_IN_A_ROW: Final = 256
+_ITEMS_PER_PAUSE: Final = 256
 
 
 def pause() -> None:
@@ -23,7 +23,7 @@ def with_pauses(items: Collection[T]) -> Iterable[T]:
 
     Use it in loops where calling `pause` for each item would be too slow.
     """
-    if len(items) <= _IN_A_ROW:
+    if len(items) <= _ITEMS_PER_PAUSE:
         return items
     rest = iter(items)
-    return chain.from_iterable(islice(rest, _IN_A_ROW) for _ in range(0, len(items), _IN_A_ROW))
+    return chain.from_iterable(islice(rest, _ITEMS_PER_PAUSE) for _ in range(0, len(items), _ITEMS_PER_PAUSE))

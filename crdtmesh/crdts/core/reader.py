@@ -19,7 +19,7 @@ MESSAGE_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024 + 64 * 1024
 AMOUNT_MAX: Final = (1 << 63) - 1
 """Greatest amount of a counter entry."""
 
-_ALIKE_MIN: Final = 8
+_COLUMN_RECORDS_MIN: Final = 8
 """Minimum number of consecutive records with the same layout that are read as columns."""
 
 _BINARY_WIDTHS: Final = {b"\xc4": 1, b"\xc5": 2, b"\xc6": 4}
@@ -313,9 +313,9 @@ class Reader:
         items = self._items
         start = self._at + at
         limit = min(limit, (len(items) - self._at) // width)
-        if limit < _ALIKE_MIN or any(items[start + width * i] != code for i in range(_ALIKE_MIN)):
+        if limit < _COLUMN_RECORDS_MIN or any(items[start + width * i] != code for i in range(_COLUMN_RECORDS_MIN)):
             return [[]] * width
-        count = _ALIKE_MIN
+        count = _COLUMN_RECORDS_MIN
         while count < limit and items[start + width * count] == code:
             count += 1
         end = self._at + width * count

@@ -108,14 +108,14 @@ def absorb_dot_fun(
             store[dot] = payload
             changed = True
     covered = delta_context.bounds
-    for dot in list(store) if len(store) <= _SCANNED_UP_TO else spoken_dots(store, delta_context):
+    for dot in list(store) if len(store) <= _SCANNED_UP_TO else dots_in_context(store, delta_context):
         if dot not in delta and bisect_right(covered, dot) & 1:
             del store[dot]
             changed = True
     return changed
 
 
-def are_news(context: CausalContext, dots: Collection[Dot]) -> bool:
+def are_unseen(context: CausalContext, dots: Collection[Dot]) -> bool:
     """Returns True if a quick range check shows that the context contains none of these dots."""
     if not dots:
         return True
@@ -124,7 +124,7 @@ def are_news(context: CausalContext, dots: Collection[Dot]) -> bool:
     return not at & 1 and (at == len(bounds) or bounds[at] > max(dots))
 
 
-def spoken_dots(store: Mapping[Dot, object], context: CausalContext) -> list[Dot]:
+def dots_in_context(store: Mapping[Dot, object], context: CausalContext) -> list[Dot]:
     """The dots of a mapping that are in a context, by walking the smaller of the two."""
     if _SCANNED_UP_TO < len(store) >= len(context):
         return [dot for dot in context if dot in store]
@@ -281,34 +281,34 @@ class KeyedDots:
         if context.table is not delta_context.table:
             require_same_table(context, delta_context)
         keys, index = self.keys, self._index
-        known, spoken = context.bounds, delta_context.bounds
-        count = len(spoken)
+        known, covered = context.bounds, delta_context.bounds
+        count = len(covered)
         if count == 4 and index is not None and not delta.keys:
             # Fast path for removing an element that has one dot. The context holds that dot and the removal's own dot.
-            dot = spoken[0]
+            dot = covered[0]
             key = index.get(dot)
             if (
                 key is not None
                 and keys[key] == dot
-                and spoken[1] - dot == 1 == spoken[3] - spoken[2]
-                and spoken[2] not in index
+                and covered[1] - dot == 1 == covered[3] - covered[2]
+                and covered[2] not in index
             ):
                 del keys[key], index[dot]
                 return [key]
         if count == 2:
-            spoken_count = spoken[1] - spoken[0]
+            covered_count = covered[1] - covered[0]
         elif count == 4:
-            spoken_count = spoken[1] - spoken[0] + spoken[3] - spoken[2]
+            covered_count = covered[1] - covered[0] + covered[3] - covered[2]
         else:
-            spoken_count = len(delta_context)
-        unaccounted = spoken_count
+            covered_count = len(delta_context)
+        unaccounted = covered_count
         touched: list[bytes] = []
         for key, theirs in delta.keys.items():
             ours = keys.get(key)
             if (
                 type(theirs) is int
                 and not bisect_right(known, theirs) & 1
-                and (ours is None or (type(ours) is int and ours != theirs and bisect_right(spoken, ours) & 1))
+                and (ours is None or (type(ours) is int and ours != theirs and bisect_right(covered, ours) & 1))
             ):  # the most common case: an add of a new element, or an add that supersedes the element's only dot
                 keys[key] = theirs
                 unaccounted -= 1 if ours is None else 2
@@ -327,8 +327,8 @@ class KeyedDots:
                 touched.append(key)
         if unaccounted:
             if unaccounted == 2 and count == 4 and index is not None and not delta.keys:
-                return self._remove((spoken[0], spoken[2]), index)  # the removed dot and the removal's own dot
-            touched += self._drop_spoken(delta.keys, delta_context, spoken_count)
+                return self._remove((covered[0], covered[2]), index)  # the removed dot and the removal's own dot
+            touched += self._drop_removed(delta.keys, delta_context, covered_count)
         return touched
 
     def _remove(self, dots: Iterable[Dot], index: dict[Dot, bytes]) -> list[bytes]:
@@ -361,7 +361,7 @@ class KeyedDots:
             for dot in () if after is None else dots_of(after):
                 self._index[dot] = key
 
-    def _drop_spoken(self, delta: Mapping[bytes, DotSet], delta_context: CausalContext, count: int) -> list[bytes]:
+    def _drop_removed(self, delta: Mapping[bytes, DotSet], delta_context: CausalContext, count: int) -> list[bytes]:
         """Removes the live dots that are in the delta's context but not in its store, and returns the affected keys."""
         if not delta and count > len(self.keys) and spans(delta_context, self.keys.values()):
             gone = list(self.keys)

@@ -76,10 +76,10 @@ class BoundedCounter(DotFunType[Sums]):
 
     ```
     A   increment(5), transfer(B, 2) ──┐      A holds 3, B holds 2, value 5
-                                       ├─ meet
+                                       ├─ sync
     A   decrement(3) ──────────────────┤      concurrent, both allowed
     B   decrement(2) ──────────────────┤
-                                       ├─ meet
+                                       ├─ sync
     A   decrement(1)  InsufficientRights      value 0, on both
     ```
 

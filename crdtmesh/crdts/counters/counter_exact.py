@@ -33,7 +33,7 @@ class ExactCounter(DotFunType[int]):
     ```
     both read 5
     A   increment(1) ──┐
-                       ├─ meet ─  both read 1
+                       ├─ sync ─  both read 1
     B   reset() ───────┘
     ```
 

@@ -32,7 +32,7 @@ class GCounter(DotFunType[int]):
 
     ```
     A   increment(5) ──┐
-                       ├─ meet ─  both read 7
+                       ├─ sync ─  both read 7
     B   increment(2) ──┘
     ```
 

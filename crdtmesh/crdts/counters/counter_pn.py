@@ -38,7 +38,7 @@ class PNCounter:
     ```
     5 counted at A, both read 5
     A   increment(1) ──┐
-                       ├─ meet ─  both read 6: A's whole count survives
+                       ├─ sync ─  both read 6: A's whole count survives
     B   reset() ───────┘
     ```
 

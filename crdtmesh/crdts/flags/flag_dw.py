@@ -30,7 +30,7 @@ class DWFlag(DotFunType[bool]):
 
     ```
     A   enable() ───┐
-                    ├─ meet ─  both read off
+                    ├─ sync ─  both read off
     B   disable() ──┘
     ```
 

@@ -29,7 +29,7 @@ class EWFlag(DotFunType[bool]):
     ```
     both read on
     A   enable() ───┐
-                    ├─ meet ─  both read on
+                    ├─ sync ─  both read on
     B   disable() ──┘
     ```
 

@@ -67,7 +67,7 @@ class Vote(DotFunType[bool]):
 
     ```
     A   vote(True) ────────────────┐          {"for": 2, "against": 1}
-    B   vote(True) ────────────────┼─ meet ─  on all three
+    B   vote(True) ────────────────┼─ sync ─  on all three
     C   vote(True), vote(False) ───┘
     ```
 

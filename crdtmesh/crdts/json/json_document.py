@@ -54,7 +54,7 @@ class JsonDocument:
     both read {"order": {"item": "milk", "lines": [{"n": 1}, {"n": 2}]}}
 
     A   set(["order", "item"], "oats")     ──┐
-        move(["order", "lines"], 0, 1)       ├─ meet ─  {"order": {"item": "oats", "lines": [{"n": 2}, {"n": 7}]}}
+        move(["order", "lines"], 0, 1)       ├─ sync ─  {"order": {"item": "oats", "lines": [{"n": 2}, {"n": 7}]}}
     B   set(["order", "lines", 0, "n"], 7) ──┘
     ```
 
@@ -217,7 +217,7 @@ class JsonDocument:
             found = find(store.root, steps_of(operation.arguments[0]))
         except InvalidOperation:
             return False  # the error is raised again when the operation is applied
-        return found is not None and found.weight > _MUCH
+        return found is not None and found.weight > _SLOW_REMOVAL_FACTS
 
     def _set(self, store: Facts, draft: Draft, operation: Operation) -> None:
         path, value = operation.arguments
@@ -227,7 +227,7 @@ class JsonDocument:
             return
         spot = reach(store.root, steps)
         require_room(spot.path, value)
-        draft.make_way(spot)
+        draft.create_parents(spot)
         draft.replace(spot, value)
 
     def _replace_all(self, store: Facts, draft: Draft, value: PlainValue) -> None:
@@ -247,7 +247,7 @@ class JsonDocument:
         spots = [reach(store.root, [*steps, key]) for key in sorted(fields, key=values.encode)]
         for spot in spots:
             require_room(spot.path, fields[cast("str", spot.path[-1])])
-        draft.make_way(spots[0])
+        draft.create_parents(spots[0])
         # Remove all old values first, so that the stamp shared by the writes is greater than every replaced stamp.
         for spot in spots:
             draft.vacate(spot)
@@ -290,7 +290,7 @@ class JsonDocument:
 
 
 # Removing this many facts takes a few milliseconds.
-_MUCH: Final = 1_000
+_SLOW_REMOVAL_FACTS: Final = 1_000
 
 _EDITS: Final[Mapping[str, _Edit]] = {
     "set": JsonDocument._set,

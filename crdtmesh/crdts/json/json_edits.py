@@ -28,7 +28,7 @@ Elements that are further apart do not predict the next insert, so the middle of
 SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 """The scalar types, for a fast check. `isinstance(value, Mapping)` takes longer than writing a scalar."""
 
-AskedPath: TypeAlias = Sequence[str | int]
+UserPath: TypeAlias = Sequence[str | int]
 _Elements: TypeAlias = Sequence[tuple[bytes, Uid]]
 
 
@@ -49,7 +49,7 @@ class Spot(NamedTuple):
 # --- finding
 
 
-def steps_of(path: object) -> AskedPath:
+def steps_of(path: object) -> UserPath:
     """Validates a user's path and returns it.
 
     Raises:
@@ -75,7 +75,7 @@ def index_in(size: int, index: object) -> int:
     return index % size
 
 
-def find(root: Node, steps: AskedPath) -> Node | None:
+def find(root: Node, steps: UserPath) -> Node | None:
     """Returns the visible node at a path, or None if a key on the path is absent.
 
     Raises:
@@ -85,7 +85,7 @@ def find(root: Node, steps: AskedPath) -> Node | None:
     return None if spot is None or spot.node is None or not spot.node.weight else spot.node
 
 
-def find_list(root: Node, steps: AskedPath, *, may_be_absent: bool = False) -> tuple[Spot, Node]:
+def find_list(root: Node, steps: UserPath, *, may_be_absent: bool = False) -> tuple[Spot, Node]:
     """Returns the location and the node of the list at a path. With `may_be_absent`, a missing list is empty.
 
     Raises:
@@ -99,7 +99,7 @@ def find_list(root: Node, steps: AskedPath, *, may_be_absent: bool = False) -> t
     return spot, spot.node
 
 
-def reach(root: Node, steps: AskedPath) -> Spot:
+def reach(root: Node, steps: UserPath) -> Spot:
     """Resolves a path to a location, which may be empty.
 
     Raises:
@@ -110,7 +110,7 @@ def reach(root: Node, steps: AskedPath) -> Spot:
     return spot
 
 
-def _walk(root: Node, steps: AskedPath, *, is_strict: bool) -> Spot | None:
+def _walk(root: Node, steps: UserPath, *, is_strict: bool) -> Spot | None:
     """Follows a path. Unless `is_strict`, returns None if it leads through a non-object or a missing list."""
     node: Node | None = root
     path: Path = ()
@@ -157,8 +157,8 @@ class Draft:
         """Returns the delta, or None if the operation had no effect."""
         if not self._facts and not self._superseded:
             return None
-        spoken = list(self._facts) or [self._mutation.next_dot()]  # a removal takes a dot of its own
-        return Delta(Facts(self._facts), CausalContext(self._mutation.table, (*spoken, *self._superseded)))
+        covered = list(self._facts) or [self._mutation.next_dot()]  # a removal takes a dot of its own
+        return Delta(Facts(self._facts), CausalContext(self._mutation.table, (*covered, *self._superseded)))
 
     def supersede(self, facts: Iterable[tuple[Dot, Fact]]) -> None:
         """Marks existing facts as removed, and records their greatest stamp so that new writes exceed it."""
@@ -170,7 +170,7 @@ class Draft:
             if self._threshold is None or latest > self._threshold:
                 self._threshold = latest
 
-    def make_way(self, spot: Spot) -> None:
+    def create_parents(self, spot: Spot) -> None:
         """Creates the missing parent objects of a location."""
         for length in range(len(spot.path) - spot.made, len(spot.path)):
             self._put(Fact(spot.path[:length], Kind.OBJECT))
@@ -201,7 +201,7 @@ class Draft:
         if not items:
             return
         positions = self._make_room(spot.path, node, at, len(items))
-        self.make_way(spot)
+        self.create_parents(spot)
         if not node.weight:
             self._put(Fact(spot.path, Kind.LIST))
         self._write_elements(spot.path, positions, items)

@@ -27,7 +27,7 @@ from crdtmesh.crdts.core.base import Delta
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
 from crdtmesh.crdts.core.dots import Dot
 from crdtmesh.crdts.core.gil_yield import with_pauses
-from crdtmesh.crdts.core.stores import are_news, spans, spoken_dots
+from crdtmesh.crdts.core.stores import are_unseen, dots_in_context, spans
 
 
 class Kind(IntEnum):
@@ -298,12 +298,12 @@ class Facts:
         if not theirs and 0 < len(self.facts) <= len(delta.context) and spans(delta.context, self.facts):
             self.facts, self._root = {}, None
             return True
-        gone = [dot for dot in spoken_dots(self.facts, delta.context) if dot not in theirs] if self.facts else []
+        gone = [dot for dot in dots_in_context(self.facts, delta.context) if dot not in theirs] if self.facts else []
         if max(len(gone), len(theirs)) > max(_ENTERED_MAX, len(self.facts) >> _ENTERED_SHIFT):
             self._root = None
         for dot in gone:
             self._discard(dot)
-        if are_news(context, theirs):
+        if are_unseen(context, theirs):
             news: Mapping[Dot, Fact] = theirs
         else:
             news = {dot: fact for dot, fact in theirs.items() if self._is_news(context, dot, fact)}

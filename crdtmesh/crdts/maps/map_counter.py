@@ -26,7 +26,7 @@ class PNCounterMap(TypedMap):
 
     ```
     A   increment(k, 3) ──┐
-                          ├─ meet ─  both read {k: 2}
+                          ├─ sync ─  both read {k: 2}
     B   decrement(k, 1) ──┘
     ```
 

@@ -27,7 +27,7 @@ class LWWMap(TypedMap):
     ```
     both read {k: 1}
     A   put(k, 2) ──┐
-                    ├─ meet ─  both read {k: 2}: a put survives a removal that has not seen it
+                    ├─ sync ─  both read {k: 2}: a put survives a removal that has not seen it
     B   remove(k) ──┘
     ```
 

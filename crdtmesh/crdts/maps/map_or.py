@@ -93,7 +93,7 @@ class ORMap(KeyAndType):
     ```
     both read {k: ORSet {old}}
     A   update(k, ORSet, add, "new") ──┐
-                                       ├─ meet ─  both read {k: ORSet {new}}
+                                       ├─ sync ─  both read {k: ORSet {new}}
     B   remove(k) ─────────────────────┘
     ```
 

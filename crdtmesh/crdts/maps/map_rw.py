@@ -55,7 +55,7 @@ class RWMap(MixedMap):
     ```
     both read {k: ORSet {old}}
     A   update(k, ORSet, add, "new") ───────────┐
-                                                ├─ meet ─  both read {k: ORSet {late}}
+                                                ├─ sync ─  both read {k: ORSet {late}}
     B   remove(k)                               │
         update(k, ORSet, add, "late") ──────────┘
     ```
@@ -130,34 +130,34 @@ class _Cell(NestedType):
 
     def type_of(self, entry: bytes) -> DataType[Any]:
         """The nested type of an entry."""
-        return _REMOVALS if entry == _STANDING else held(_type_and_names(entry)[0])
+        return _REMOVALS if entry == _REMOVALS_ENTRY else held(_type_and_names(entry)[0])
 
     def _write(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
         dot = mutation.next_dot()
-        standing = {dot: _name_of(dot, mutation.table)}
-        return Delta(Nested({_STANDING: standing}), CausalContext(mutation.table, (dot, *self.dots(store))))
+        removals = {dot: _name_of(dot, mutation.table)}
+        return Delta(Nested({_REMOVALS_ENTRY: removals}), CausalContext(mutation.table, (dot, *self.dots(store))))
 
     def updated(
         self, store: Nested, kind: str, operations: Sequence[Operation], mutation: Mutation
     ) -> Delta[Nested] | None:
         """The delta of operations on the value of one type."""
         data_type = held(kind)
-        counting, beaten = _parted(store, kind)
-        delta = mutate_all(data_type, _merged(data_type, counting), operations, mutation)
+        visible, beaten = _visible_and_beaten(store, kind)
+        delta = mutate_all(data_type, _merged(data_type, visible), operations, mutation)
         if delta is None:
             return None
-        entry = _entry(kind, _standing(store))
+        entry = _entry(kind, _live_removals(store))
         own = (dot for inner in beaten for dot in data_type.dots(inner) if dot >> DOT_BITS == mutation.replica)
         context = delta.context.union(CausalContext(mutation.table, own))
         return Delta(Nested() if data_type.is_bottom(delta.store) else Nested({entry: delta.store}), context)
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
         """Returns `{type: value}` from the stores that have seen every live removal."""
-        kinds = {_type_and_names(entry)[0] for entry in store.keys if entry != _STANDING}
+        kinds = {_type_and_names(entry)[0] for entry in store.keys if entry != _REMOVALS_ENTRY}
         read: dict[str, PlainValue] = {}
         for kind in sorted(kinds):
             data_type = held(kind)
-            value, is_shown = shown(data_type, _merged(data_type, _parted(store, kind)[0]))
+            value, is_shown = shown(data_type, _merged(data_type, _visible_and_beaten(store, kind)[0]))
             if is_shown:
                 read[kind] = value
         return read
@@ -166,25 +166,25 @@ class _Cell(NestedType):
         return decode_within(kind, reader, depth)
 
 
-def _standing(cell: Nested) -> Names:
-    return frozenset(cell.keys.get(_STANDING, {}).values())
+def _live_removals(cell: Nested) -> Names:
+    return frozenset(cell.keys.get(_REMOVALS_ENTRY, {}).values())
 
 
-def _parted(cell: Nested, kind: str) -> tuple[list[Any], list[Any]]:
+def _visible_and_beaten(cell: Nested, kind: str) -> tuple[list[Any], list[Any]]:
     """Returns the visible stores of a type, and its beaten stores.
 
     A later removal supersedes the removals that it has seen, and an update that has seen the later removal has seen
     those too. Checking the live removals is therefore enough.
     """
-    standing = _standing(cell)
-    counting: list[Any] = []
+    removals = _live_removals(cell)
+    visible: list[Any] = []
     beaten: list[Any] = []
     for entry, inner in sorted(cell.keys.items(), key=lambda item: item[0]):
-        if entry != _STANDING:
+        if entry != _REMOVALS_ENTRY:
             named, seen = _type_and_names(entry)
             if named == kind:
-                (counting if standing <= seen else beaten).append(inner)
-    return counting, beaten
+                (visible if removals <= seen else beaten).append(inner)
+    return visible, beaten
 
 
 def _merged(data_type: DataType[Any], stores: list[Any]) -> Any:
@@ -218,7 +218,7 @@ def _type_and_names(entry: bytes) -> tuple[str, Names]:
     raise CodecError(f"expected a type and names of removals, got {shorten(parts)}")
 
 
-_STANDING: Final = values.encode(())
+_REMOVALS_ENTRY: Final = values.encode(())
 _REMOVALS: Final = _Removals()
 _CELL: Final = _Cell()
 _NO_TABLE: Final = ReplicaTable()

@@ -41,7 +41,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, InvalidOperation
 from crdtmesh.crdts.maps.map_or import KeyAndType, key_and_type
-from crdtmesh.crdts.maps.mixed_maps import Update, decode_within, held, kinds_on_the_way, shown
+from crdtmesh.crdts.maps.mixed_maps import Update, decode_within, held, nested_kinds, shown
 from crdtmesh.crdts.maps.nested import Nested, NestedType
 from crdtmesh.crdts.sealed import Opaque
 
@@ -73,7 +73,7 @@ class UWMap(KeyAndType):
     ```
     both read {k: ORSet {old}}
     A   update(k, ORSet, add, "new") ──┐
-                                       ├─ meet ─  both read {k: ORSet {new, old}}
+                                       ├─ sync ─  both read {k: ORSet {new, old}}
     B   remove(k) ─────────────────────┘
     ```
 
@@ -93,7 +93,7 @@ class UWMap(KeyAndType):
 
     def _nested_update(self, operation: Operation) -> Update:
         update = super()._nested_update(operation)
-        for name in kinds_on_the_way(operation):
+        for name in nested_kinds(operation):
             _require_held(name, InvalidOperation)
         return update
 

@@ -176,7 +176,7 @@ def _taken(waiting: Waiting, removal: Operation) -> Waiting:
     return taken
 
 
-def kinds_on_the_way(operation: Operation) -> list[str]:
+def nested_kinds(operation: Operation) -> list[str]:
     """The types that a chain of updates goes through, outermost first."""
     kinds: list[str] = []
     arguments = operation.arguments
@@ -190,7 +190,7 @@ def kinds_on_the_way(operation: Operation) -> list[str]:
 
 def _require_room(operation: Operation) -> None:
     """Checks the nesting depth of the maps, and that the arguments leave enough levels for the maps around them."""
-    depth = 1 + sum(kind in MIXED_MAPS for kind in kinds_on_the_way(operation))
+    depth = 1 + sum(kind in MIXED_MAPS for kind in nested_kinds(operation))
     if depth > NESTING_MAX:
         raise InvalidOperation(f"maps nest up to {NESTING_MAX} deep, got {depth}; use a state of its own")
     wrapped: PlainValue = tuple(operation.arguments)

@@ -36,7 +36,7 @@ class ORMultiMap(TypedMap):
     ```
     both read {k: [x, y]}
     A   put(k, [y, z]) ────────┐
-                               ├─ meet ─  both read {k: [w, z]}
+                               ├─ sync ─  both read {k: [w, z]}
     B   add_binding(k, w)      │
         remove_binding(k, y) ──┘
     ```
@@ -77,13 +77,13 @@ def _replaced(entry: bytes, bindings: KeyedDots, wanted: set[bytes], mutation: M
     new = sorted(wanted - bindings.keys.keys())
     if not gone and not new:
         return None
-    spoken: list[Dot] = []
+    covered: list[Dot] = []
     for value in gone:
-        spoken += (mutation.next_dot(), *dots_of(bindings.keys[value]))
+        covered += (mutation.next_dot(), *dots_of(bindings.keys[value]))
     added: dict[bytes, DotSet] = {value: mutation.next_dot() for value in new}
-    spoken += (dot for dots in added.values() for dot in dots_of(dots))
+    covered += (dot for dots in added.values() for dot in dots_of(dots))
     store = Nested({entry: KeyedDots(added)}) if added else Nested()
-    return Delta(store, CausalContext(mutation.table, spoken))
+    return Delta(store, CausalContext(mutation.table, covered))
 
 
 OR_MULTI_MAP: Final = ORMultiMap()

@@ -92,7 +92,7 @@ class NestedType(abc.ABC):
 
     def copy(self, store: Nested) -> Nested:
         """Returns an independent copy. Nested stores are shared copy-on-write where possible. O(entries)."""
-        if _are_still(store.keys.values()):
+        if _are_shareable(store.keys.values()):
             copied = Nested(store.keys.copy())
             store.own, copied.own = set(), set()
         else:
@@ -167,15 +167,15 @@ class NestedType(abc.ABC):
                 for entry, inner in with_pauses(store.keys.items())
                 for dot in self.type_of(entry).dots(inner)
             }
-        owners, spoken = store.owners, delta.context
-        few: Iterable[Dot] = spoken if len(spoken) <= len(owners) else list(owners)
-        spoken_live = {dot: owners.pop(dot) for dot in few if dot in owners and dot in spoken}
+        owners, covered = store.owners, delta.context
+        few: Iterable[Dot] = covered if len(covered) <= len(owners) else list(owners)
+        covered_live = {dot: owners.pop(dot) for dot in few if dot in owners and dot in covered}
         for entry, inner in delta.store.keys.items():
             # Skip dots that are in the context but not live: they were removed here and stay removed.
             owners.update(
-                (dot, entry) for dot in self.type_of(entry).dots(inner) if dot in spoken_live or dot not in context
+                (dot, entry) for dot in self.type_of(entry).dots(inner) if dot in covered_live or dot not in context
             )
-        return list(dict.fromkeys((*named, *spoken_live.values())))
+        return list(dict.fromkeys((*named, *covered_live.values())))
 
     def _is_accounted(self, store: Nested, delta: Delta[Nested]) -> bool:
         """Whether every dot in a delta's context belongs to one of the delta's entries, in the delta or the store.
@@ -183,17 +183,17 @@ class NestedType(abc.ABC):
         Examines at most as many live dots as the store has entries, because beyond that a scan of all entries is
         cheaper.
         """
-        spoken = delta.context
-        left = len(spoken)
-        to_look_at = len(store.keys)
+        covered = delta.context
+        left = len(covered)
+        budget = len(store.keys)
         for entry, theirs in with_pauses(delta.store.keys.items()):
             kind = self.type_of(entry)
             added = set(kind.dots(theirs))
             left -= len(added)
             if left and entry in store.keys:
-                ours = list(islice(kind.dots(store.keys[entry]), to_look_at))
-                to_look_at -= len(ours)
-                left -= sum(dot in spoken and dot not in added for dot in ours)
+                ours = list(islice(kind.dots(store.keys[entry]), budget))
+                budget -= len(ours)
+                left -= sum(dot in covered and dot not in added for dot in ours)
         return not left
 
     def mutate(self, store: Nested, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
@@ -275,13 +275,13 @@ class NestedType(abc.ABC):
         return kind.decode(reader)
 
 
-def _are_still(stores: Iterable[Any]) -> bool:
+def _are_shareable(stores: Iterable[Any]) -> bool:
     """Whether all nested stores, at any depth, are safe to share between copies.
 
     Other kinds of stores are not safe, because reading them builds a cache that later changes modify.
     """
     while kinds := set(map(type, stores)):
-        if not kinds <= _STILL:
+        if not kinds <= _SHAREABLE:
             return False
         stores = [each for store in stores if type(store) is Nested for each in store.keys.values()]
     return True
@@ -295,4 +295,4 @@ def _dots_in(store: Nested) -> list[Dot]:
     return list(chain.from_iterable(stores))
 
 
-_STILL: Final = frozenset({dict, KeyedDots, Nested})
+_SHAREABLE: Final = frozenset({dict, KeyedDots, Nested})

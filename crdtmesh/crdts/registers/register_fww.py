@@ -38,7 +38,7 @@ class FWWRegister(DotFunType[Cell]):
 
     ```
     A   set("red") at 10:00:01 ───────┐         reads "blue"
-                                      ├─ meet ─
+                                      ├─ sync ─
     B   set("blue") at 10:00:00 ──────┘         reads "blue"
 
     later:  A   set("green")                    no effect, still "blue"

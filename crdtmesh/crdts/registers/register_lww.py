@@ -36,7 +36,7 @@ class LWWRegister:
 
     ```
     A   set(1) at 10:00:01 ──┐
-                             ├─ meet ─  both read 2
+                             ├─ sync ─  both read 2
     B   set(2) at 10:00:02 ──┘
     ```
 

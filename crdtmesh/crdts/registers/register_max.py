@@ -70,12 +70,12 @@ class MaxRegister(ExtremeRegister):
 
     ```
     A   set(7) ──────┐               reads 9
-                     ├─ meet ─
+                     ├─ sync ─
     B   set(9) ──────┘               reads 9
 
         both read 9
     A   clear() ─────┐               reads 12
-                     ├─ meet ─
+                     ├─ sync ─
     B   set(12) ─────┘               reads 12: the clear had not seen it
     ```
 

@@ -14,12 +14,12 @@ class MinRegister(ExtremeRegister):
 
     ```
     A   set(9) ──────┐               reads 7
-                     ├─ meet ─
+                     ├─ sync ─
     B   set(7) ──────┘               reads 7
 
         both read 7
     A   clear() ─────┐               reads 5
-                     ├─ meet ─
+                     ├─ sync ─
     B   set(5) ──────┘               reads 5: the clear had not seen it
     ```
 

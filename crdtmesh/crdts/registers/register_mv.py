@@ -34,14 +34,14 @@ class MVRegister(DotFunType[bytes]):
 
     ```
     A   set(1) ──┐
-                 ├─ meet ─  both read (1, 2);  then A: resolve(2), both read (2)
+                 ├─ sync ─  both read (1, 2);  then A: resolve(2), both read (2)
     B   set(2) ──┘
     ```
 
     ```
     both read (1, 2)
     A   resolve(2) ──┐
-                     ├─ meet ─  both read (2, 3): a resolution is a write, so a concurrent write is kept too
+                     ├─ sync ─  both read (2, 3): a resolution is a write, so a concurrent write is kept too
     B   set(3)     ──┘
     ```
 

@@ -32,7 +32,7 @@ class TwoPhaseSet(AddRemoveType):
 
     ```
     A   add("k17") ─────┐                    reads {}
-                        ├─ meet ─
+                        ├─ sync ─
     B   remove("k17") ──┘                    reads {}: B removed an element it had never seen
 
     later:  A   add("k17")                   no effect

@@ -29,7 +29,7 @@ class ORSet(KeyedDotsType):
     ```
     both read {x}
     A   add("x") ─────┐
-                      ├─ meet ─  both read {x}
+                      ├─ sync ─  both read {x}
     B   remove("x") ──┘
     ```
 

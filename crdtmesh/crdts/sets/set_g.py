@@ -29,7 +29,7 @@ class GSet(KeyedDotsType):
 
     ```
     A   add("x") ──┐
-                   ├─ meet ─  both read {x, y}
+                   ├─ sync ─  both read {x, y}
     B   add("y") ──┘
     ```
 

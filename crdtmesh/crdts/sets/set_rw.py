@@ -28,7 +28,7 @@ class RWSet(AddRemoveType):
 
     ```
     A   add("x") ─────┐
-                      ├─ meet ─  both read {};  a later add brings x back
+                      ├─ sync ─  both read {};  a later add brings x back
     B   remove("x") ──┘
     ```
 

@@ -37,7 +37,7 @@ from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
 from crdtmesh.crdts.core.operations import Operation, require_operation
-from crdtmesh.crdts.core.stores import join_dot_funs, spoken_dots
+from crdtmesh.crdts.core.stores import dots_in_context, join_dot_funs
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
 from crdtmesh.crdts.yjs.text_updates import INSERT_BYTES_MAX, UPDATE_BYTES_MAX, parse
@@ -136,7 +136,7 @@ class Pieces:
             for dot, piece in theirs.items()
             if (dot not in context if (ours := live.get(dot)) is None else ours < piece)
         ]
-        removed = [dot for dot in spoken_dots(live, delta.context) if dot not in theirs]
+        removed = [dot for dot in dots_in_context(live, delta.context) if dot not in theirs]
         is_own = self._ahead is not None and added == [self._ahead]
         if is_own:
             self._ahead = None
@@ -157,14 +157,14 @@ class Text:
     ```
     both read "milk"
     A   insert(0, "oat ")      ──┐
-                                 ├─ meet ─  both read "oat milk, eggs"
+                                 ├─ sync ─  both read "oat milk, eggs"
     B   insert(4, ", eggs")    ──┘
     ```
 
     ```
     both read "old"
     A   clear()                ──┐
-                                 ├─ meet ─  both read "";  then B: insert(0, "new"), both read "new"
+                                 ├─ sync ─  both read "";  then B: insert(0, "new"), both read "new"
     B   insert(3, " and more") ──┘
     ```
 

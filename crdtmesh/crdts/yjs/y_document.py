@@ -32,7 +32,7 @@ from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
 from crdtmesh.crdts.core.dots import Dot, replica_of
 from crdtmesh.crdts.core.operations import Operation, require_operation
-from crdtmesh.crdts.core.stores import join_dot_funs, read_dot_fun, spoken_dots, write_dot_fun
+from crdtmesh.crdts.core.stores import dots_in_context, join_dot_funs, read_dot_fun, write_dot_fun
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
 from crdtmesh.crdts.yjs.yjs_coverage import Coverage
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, condensed, contradiction, gathered, merged
@@ -115,28 +115,30 @@ class Updates:
             if (dot not in context if (ours := live.get(dot)) is None else ours < piece)
         }
         is_all_live = len(delta.context) == len(theirs)  # the common case: an edit that supersedes nothing
-        removed = [] if is_all_live else [dot for dot in spoken_dots(live, delta.context) if dot not in theirs]
+        removed = [] if is_all_live else [dot for dot in dots_in_context(live, delta.context) if dot not in theirs]
         if not (added or removed):
             return False
         self._value = None
         edition = self.edition
         self.edition = object()
-        look = None if self._takes_news(added, removed) else self._look_at(added, removed, edition)
+        check_replaced = (
+            None if self._add_if_only_new(added, removed) else self._update_coverage(added, removed, edition)
+        )
         if self._outlines:
             for dot in (*removed, *added):
                 self._outlines.pop(dot, None)
         for dot in removed:
             del live[dot]
         live.update(added)
-        if look is not None:
-            self.rewritten += look()
+        if check_replaced is not None:
+            self.rewritten += check_replaced()
         return True
 
     def expect(self, data: bytes, update: Update) -> None:
         """Records a piece that supersedes nothing, and its new items, so that joining it needs no comparison."""
         self._news = data, update
 
-    def _takes_news(self, added: Mapping[Dot, Piece], removed: Sequence[Dot]) -> bool:
+    def _add_if_only_new(self, added: Mapping[Dot, Piece], removed: Sequence[Dot]) -> bool:
         """Fast path for a delta whose single piece has only new items. Updates the coverage and returns True if so."""
         coverage, expected, self._news = self._coverage, self._news, None
         if coverage is None or len(added) != 1:
@@ -153,7 +155,7 @@ class Updates:
         coverage.add(update)
         return True
 
-    def _look_at(
+    def _update_coverage(
         self, added: Mapping[Dot, Piece], removed: Sequence[Dot], edition: object
     ) -> Callable[[], bool] | None:
         """Updates the coverage for added and removed pieces, and restores `edition` if the value is unchanged.
@@ -163,7 +165,7 @@ class Updates:
             ones. None if no replacement is possible or the coverage is unavailable.
         """
         coverage, self._coverage = self._coverage, None
-        news = None if coverage is None else _whole(added)
+        news = None if coverage is None else _reassembled(added)
         if coverage is None or news is None:
             return None
         if not removed and not any(map(coverage.meets, news)):  # the common case: ordinary edits
@@ -173,23 +175,23 @@ class Updates:
                 coverage.add(update)
             self._coverage = coverage
             return None
-        gone = _whole({dot: self.live[dot] for dot in removed})
+        gone = _reassembled({dot: self.live[dot] for dot in removed})
         if gone is None:
             return None
         items, before = Coverage(news), Coverage(gone)
         has_others = any(coverage.clashes(update, before) for update in news)
-        brings_nothing = all(map(coverage.has, news))
+        adds_nothing = all(map(coverage.has, news))
         # A merge or rewrite still covers all items of the removed updates; a `clear` does not.
         if all(map(items.has, gone)):
             for update in news:
                 coverage.add(update)
             self._coverage = coverage
         if has_others:
-            known = self._about(items)
+            known = self._updates_touching(items)
 
             def has_replaced() -> bool:
-                is_replaced = contradiction(known, self._about(items)) is not None
-                if self._coverage is not None and brings_nothing and not is_replaced:
+                is_replaced = contradiction(known, self._updates_touching(items)) is not None
+                if self._coverage is not None and adds_nothing and not is_replaced:
                     self.edition = edition
                 return is_replaced
 
@@ -198,11 +200,11 @@ class Updates:
             is_changed = False  # a writer merged its own updates, or only added items
         else:
             is_changed = contradiction(gathered(gone), gathered(news)) is not None
-        if self._coverage is not None and brings_nothing and not is_changed:
+        if self._coverage is not None and adds_nothing and not is_changed:
             self.edition = edition
         return (lambda: True) if is_changed else None
 
-    def _about(self, items: Coverage) -> Update:
+    def _updates_touching(self, items: Coverage) -> Update:
         """Returns the union of all updates that contain any of the given items."""
         found = []
         for dots in groups_of(self.live):
@@ -227,7 +229,7 @@ class YDocument:
     ```
     both have the paragraph "milk"
     editor at A   types "oat " in front   ──┐
-                                            ├─ meet ─  both editors show "oat milk, eggs"
+                                            ├─ sync ─  both editors show "oat milk, eggs"
     editor at B   types ", eggs" after it ──┘
     ```
 
@@ -320,7 +322,7 @@ class YDocument:
             if not superseded:
                 return None
             return Delta(self.bottom(), CausalContext(mutation.table, (mutation.next_dot(), *superseded)))
-        pieces = _together(news)
+        pieces = _combine_small(news)
         if not superseded:
             superseded, pieces[0] = _merged(store, mutation, pieces[0])
         return _written(pieces, superseded, mutation)
@@ -330,7 +332,7 @@ class YDocument:
         found = store.wasteful({} if mutation.keeps_deleted else store.coverage().deleted)
         if not found:
             return None
-        update = _together_anew(store, [data for _, data in found], mutation)
+        update = _compacted(store, [data for _, data in found], mutation)
         return _written([update], [dot for dots, _ in found for dot in dots], mutation)
 
     def stamp(self, store: Updates) -> Stamp | None:
@@ -362,7 +364,7 @@ def news(store: Updates, old: Updates) -> bytes:
     return fresh[0] if len(fresh) == 1 else pack(gathered(map(parse, fresh)))
 
 
-def _whole(pieces: Mapping[Dot, Piece]) -> list[Update] | None:
+def _reassembled(pieces: Mapping[Dot, Piece]) -> list[Update] | None:
     """Reassembles and parses the updates in `pieces`. Returns None if any update is incomplete or invalid."""
     found = [*updates_of(pieces)]
     return [parse(update) for _, update in found] if len(pieces) == sum(len(dots) for dots, _ in found) else None
@@ -376,7 +378,7 @@ def _written(updates: Iterable[bytes], superseded: Sequence[Dot], mutation: Muta
     return Delta(Updates(live), CausalContext(mutation.table, (*live, *superseded)))
 
 
-def _together_anew(store: Updates, updates: Iterable[bytes], mutation: Mutation) -> bytes:
+def _compacted(store: Updates, updates: Iterable[bytes], mutation: Mutation) -> bytes:
     """Combines updates into one, and drops deleted content unless `mutation.keeps_deleted` is set."""
     both = gathered(map(parse, updates))
     return pack(both if mutation.keeps_deleted else condensed(both, store.coverage().deleted))
@@ -435,7 +437,7 @@ def _compare(store: Updates, update: Update) -> None:
                 return
 
 
-def _together(news: list[tuple[bytes, Update]]) -> list[bytes]:
+def _combine_small(news: list[tuple[bytes, Update]]) -> list[bytes]:
     """Combines the small updates into one, and returns it followed by the large updates."""
     large = [data for data, _ in news if len(data) > FULL_BYTES]
     small = [(data, update) for data, update in news if len(data) <= FULL_BYTES]
@@ -470,7 +472,7 @@ def _merged(store: Updates, mutation: Mutation, data: bytes) -> tuple[list[Dot],
         loose.append(dot)
     if len(loose) < MERGED_COUNT or size < 2 * len(store.live[loose[-1]].update):
         return [], data
-    return loose, _together_anew(store, [*(store.live[dot].update for dot in sorted(loose)), data], mutation)
+    return loose, _compacted(store, [*(store.live[dot].update for dot in sorted(loose)), data], mutation)
 
 
 Y_DOCUMENT: Final = YDocument()

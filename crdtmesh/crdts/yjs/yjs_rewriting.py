@@ -35,7 +35,7 @@ _PIECE_WASTE: Final = 128
 _LARGE_BYTES: Final = 256
 """Content of at least this size gets its own range in an outline. Smaller contents are grouped with neighbours."""
 
-_TRIES_MAX: Final = 8
+_ATTEMPTS_MAX: Final = 8
 
 
 class Outline(NamedTuple):
@@ -90,11 +90,11 @@ def wasteful(outlines: Sequence[Outline], deleted: Mapping[int, Sequence[Span]])
         _add(seen, each.written)
     ranked = [at for at, each in enumerate(outlines) if each.blocks <= _BLOCKS_MAX]
     ranked.sort(key=lambda at: waste[at] / outlines[at].size_bytes, reverse=True)
-    for _ in range(_TRIES_MAX):
+    for _ in range(_ATTEMPTS_MAX):
         chosen = _worthwhile(ranked, outlines, waste) or _loose(ranked, outlines)
         if not chosen:
             return []
-        together = _with_others_of(chosen, outlines)
+        together = _with_overlapping(chosen, outlines)
         if sum(outlines[at].blocks for at in together) <= _BLOCKS_MAX:
             return sorted(together)
         ranked = [at for at in ranked if at not in together]
@@ -157,7 +157,7 @@ def _add(spans: dict[int, list[Span]], written: Mapping[int, Iterable[Span]]) ->
             put(spans.setdefault(client, []), start, end)
 
 
-def _with_others_of(chosen: Iterable[int], outlines: Sequence[Outline]) -> set[int]:
+def _with_overlapping(chosen: Iterable[int], outlines: Sequence[Outline]) -> set[int]:
     """Extends the chosen updates with all updates that overlap them, transitively."""
     together: set[int] = set()
     spans: dict[int, list[Span]] = {}

@@ -48,14 +48,14 @@ class Waiting:
         """
         update = parse(data)
         ready: dict[int, list[Block]] = {}
-        going = [(client, blocks, 0) for client, blocks in update.runs.items()]
-        while going:
-            client, blocks, at = going.pop()
-            self._let_in(client, blocks, at, ready)
+        work = [(client, blocks, 0) for client, blocks in update.runs.items()]
+        while work:
+            client, blocks, at = work.pop()
+            self._release(client, blocks, at, ready)
             waiting = self._blocks.get(client, [])
             while waiting and waiting[0][0] <= self._clocks.get(client, 0):
-                _, _, other, those, first = heappop(waiting)
-                going.append((other, those, first))
+                _, _, other, pending, first = heappop(waiting)
+                work.append((other, pending, first))
         deleted = self._known(update.deleted, ready) if update.deleted or self._deleted else {}
         if not (ready or deleted):
             return None
@@ -77,7 +77,7 @@ class Waiting:
             for start, end in spans
         )
 
-    def _let_in(self, client: int, blocks: list[Block], first: int, ready: dict[int, list[Block]]) -> None:
+    def _release(self, client: int, blocks: list[Block], first: int, ready: dict[int, list[Block]]) -> None:
         """Moves a client's blocks to `ready`, starting at index `first`, until one has a missing dependency."""
         for at in range(first, len(blocks)):
             block, clock = blocks[at], self._clocks.get(client, 0)
@@ -89,7 +89,7 @@ class Waiting:
                 heappush(self._blocks.setdefault(missing[0], []), (missing[1], self._count, client, blocks, at))
                 return
             part = cut(client, block, max(block.start, clock), block.end)
-            if part.item is not None and not self._holds(part.item):
+            if part.item is not None and not self._can_be_parent(part.item):
                 part = Block(part.start, part.end, GC, None, None, b"", None, b"")
             if part.kind & 0x1F == TYPE:
                 self._types.add((client, part.start))
@@ -98,7 +98,7 @@ class Waiting:
             ready.setdefault(client, []).append(part)
             self._clocks[client] = block.end
 
-    def _holds(self, place: Place) -> bool:
+    def _can_be_parent(self, place: Place) -> bool:
         """Returns whether the item at `place` can be a parent. The library fails if a parent is a string or number."""
         return place in self._types or not outside(self._emptied.get(place[0], ()), place[1], place[1] + 1)
 

@@ -217,8 +217,8 @@ def test_writers_merge_their_own_updates_and_lose_nothing() -> None:
             states[at].join(states[rng.randrange(3)])
             docs[at].apply_update(states[at].value)
     for state in states:  # it is kept up to date without a look at what was merged
-        kept, anew = state._store.coverage(), Coverage(state._store.in_order())
-        assert (anew._written, anew.deleted, anew.roots) == (kept._written, kept.deleted, kept.roots)
+        kept, rebuilt = state._store.coverage(), Coverage(state._store.in_order())
+        assert (rebuilt._written, rebuilt.deleted, rebuilt.roots) == (kept._written, kept.deleted, kept.roots)
     rng.shuffle(deltas)
     for to, state in enumerate(states):
         for at, delta in deltas:
