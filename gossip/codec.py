@@ -54,7 +54,7 @@ PACKET_SIZE_BYTES_MAX = 65_536
 """Maximum size of a datagram, and therefore of any string in it."""
 
 STATES_MAX = 1_048_576
-"""The largest table that the other implementations accept in one push/pull."""
+"""Maximum number of entries in one push/pull, as in other implementations."""
 
 VERSIONS_SIZE = 6
 

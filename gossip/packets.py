@@ -26,7 +26,7 @@ from gossip.security import (
 )
 
 COMPOUND_PARTS_MAX = 255
-"""The count is one byte."""
+"""Maximum number of parts in a compound message, whose count field is one byte."""
 
 COMPOUND_OVERHEAD_BYTES = 2
 """The type byte and the count byte. Each part needs two more bytes for its length."""

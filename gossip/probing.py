@@ -81,7 +81,7 @@ class Prober:
         kernel.timers.arm((TimerKind.PROBE, None), due_ns + (passed + 1) * self._interval_ns)
 
     def _next_target(self) -> Member | None:
-        """The next member worth probing; at most one full pass through the list."""
+        """Returns the next running member in the probe order, or None if a full pass finds none."""
         members = self._kernel.members
         for _ in range(len(members) + 1):
             name = members.next_to_probe()

@@ -11,7 +11,7 @@ from gossip.errors import ConfigError, DecodeError, RejectReason
 from gossip.messages import MessageType
 
 LABEL_SIZE_BYTES_MAX = 255
-"""Its length is one byte on the wire."""
+"""Maximum size of a label, whose length field is one byte."""
 
 KEYS_MAX = 16
 """Maximum number of keys. An undecryptable packet costs one attempt per key, and a rotation needs two or three."""

@@ -108,7 +108,7 @@ class Opaque:
     def absorb(
         self, store: OpaqueStore, context: CausalContext, delta: Delta[OpaqueStore]
     ) -> tuple[OpaqueStore, Touched]:
-        """The join; O(store), since parts are few."""
+        """Joins a delta by building a new store, in O(store). That is acceptable because there are few parts."""
         joined = self.join(store, context, delta.store, delta.context)
         return joined, () if joined == store else WHOLE
 

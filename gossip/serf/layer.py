@@ -200,7 +200,7 @@ class Serf:
         """Leaves gracefully: gossips a leave intent, then SWIM's leave message, and then emits `LeaveFinished`."""
         if self._is_leaving:
             return
-        # Marked before anything is sent: an echo of our own intent would look like an accusation and be refuted.
+        # Set before sending, because an echo of our own leave intent would otherwise be refuted.
         self._is_leaving = True
         intent = Intent(True, self._clock.increment(), self.local.name)
         self._statuses.set_own(Status.LEAVING, intent.time)

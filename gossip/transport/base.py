@@ -36,7 +36,7 @@ class Transport(Protocol):
         """The address and port bound; known after `start`."""
 
     async def start(self, receiver: Receiver) -> None:
-        """Binds.
+        """Binds the endpoint, and starts reporting to `receiver`.
 
         Raises:
             PortTaken: another process has the port; nothing is left open.

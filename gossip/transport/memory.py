@@ -79,7 +79,7 @@ class MemoryTransport:
         return self._endpoint
 
     async def start(self, receiver: Receiver) -> None:
-        """Binds.
+        """Binds the endpoint, and starts reporting to `receiver`.
 
         Raises:
             PortTaken: another transport of the network has the endpoint.

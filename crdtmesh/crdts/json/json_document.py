@@ -150,7 +150,7 @@ class JsonDocument:
         return Facts(join_dot_funs(a.facts, a_context, b.facts, b_context))
 
     def absorb(self, store: Facts, context: CausalContext, delta: Delta[Facts]) -> tuple[Facts, Touched]:
-        """The join in place; O(delta) times the depth."""
+        """Joins a delta in place, in O(size of the delta x depth)."""
         return store, WHOLE if store.absorb(context, delta) else ()
 
     def mutate(self, store: Facts, operation: Operation, mutation: Mutation) -> Delta[Facts] | None:

@@ -122,7 +122,10 @@ class _Removals(DotFunType[bytes]):
 
 
 class _Cell(NestedType):
-    """The store under one key; an entry is `()` for the removals, `(type,)` or `(type, names)` for a nested store."""
+    """The type of the store under one key.
+
+    Its entry `()` holds the live removals. An entry `(type,)` or `(type, names of seen removals)` holds a nested store.
+    """
 
     name: ClassVar[str] = "RWMap"
     removal: ClassVar[str] = ""

@@ -30,7 +30,7 @@ A single update may exceed the byte limit.
 """
 
 _PIECE_WASTE: Final = 128
-"""Overhead of an update in bytes: its dot, its clients, neighbours that are named again, and its handling."""
+"""Estimated overhead in bytes of storing an update separately: its dot, repeated ids, and processing cost."""
 
 _LARGE_BYTES: Final = 256
 """Content of at least this size gets its own range in an outline. Smaller contents are grouped with neighbours."""

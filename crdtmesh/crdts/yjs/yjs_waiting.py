@@ -14,7 +14,7 @@ from crdtmesh.crdts.yjs.yjs_reader import DELETED, TYPE
 from crdtmesh.crdts.yjs.yjs_updates import GC, Block, Place, Span, Update, cut, pack, parse
 
 _ONE_BLOCK: Final = b"\x01\x01"
-"""How an update with one block of one client begins."""
+"""The first two bytes of an update that has exactly one block."""
 
 _Waiting = tuple[int, int, int, list[Block], int]
 """A heap entry: (required clock, tie-breaker, the blocks' client, the blocks, index of the first pending one)."""
