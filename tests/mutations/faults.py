@@ -54,7 +54,12 @@ CRDTS = (
     _fault("write does not supersede", "registers.register_lww", "dot, store)", "dot, ())"),
     _fault("ballot does not supersede", "core.dot_funs", "dot, superseded)", "dot, ())"),
     _fault("removal takes no dot", "core.dot_funs", "(mutation.next_dot(), *store)", "store"),
-    _fault("absorb keeps what was removed", "core.stores", "in dots_in_context(store, delta_context):", "in ():"),
+    _fault(
+        "absorb keeps what was removed",
+        "core.stores",
+        "if dot not in delta and bisect_right(",
+        "if False and bisect_right(",
+    ),
     _fault("join brings back what was removed", "core.stores", "ours - kept if d not in b_context", "ours"),
     _fault(
         "index is not kept up", "core.stores", "                    index[theirs] = key\n", "                    pass\n"
