@@ -7,6 +7,7 @@ happen one at a time (`REMOVAL_KEY`). The failure detector *never* changes the l
 partition shrank their lists, each side would be a majority.
 """
 
+from functools import lru_cache
 from typing import Final
 
 from crdtmesh.common.entry_keys import MESH_SYSTEM
@@ -82,6 +83,7 @@ def needed(level: Level, voters: int, *, expected_nodes: int = 0) -> int:
     return 1
 
 
+@lru_cache(maxsize=256)  # each quorum request looks up the voters several times
 def voters_key(system: str) -> EntryKey:
     """Returns the key of the entry that holds a system's voter list."""
     return EntryKey(MESH_SYSTEM, VOTERS_PREFIX + system, VOTERS_TYPE)

@@ -30,6 +30,9 @@ Mode = TypeVar("Mode")
 
 _LINEARIZABLE_TYPE: Final = "LWWRegister"
 
+# `tuple` is listed first, because the check for an abstract class takes several times as long.
+_ARGUMENTS: Final = (tuple, Iterable)
+
 HEADS_REMEMBERED_MAX: Final = 4_096
 """Size of the cache of serialized request heads, about 300 bytes each. Clients often use the same entries again."""
 
@@ -448,7 +451,7 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
 def _listed(operations: Operation | Sequence[Operation]) -> Sequence[Operation]:
     operations = [operations] if isinstance(operations, Operation) else operations
     for operation in operations:
-        if not isinstance(operation, Operation) or not isinstance(operation.arguments, Iterable):
+        if not isinstance(operation, Operation) or not isinstance(operation.arguments, _ARGUMENTS):
             raise TypeError(f'operations: expected such as Operation("add", ("milk",)), got {operation!r:.64}')
     return operations
 

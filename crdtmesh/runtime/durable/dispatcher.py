@@ -240,6 +240,8 @@ class Dispatcher:
 
     def settle(self) -> bool:
         """Handles lost hosts, writes completions, and uses freed capacity. Returns True if `next_ns` may change."""
+        if not (self._runs or self._lost or self._has_news or self._parking.has_ready):
+            return False  # this runs twice in every pass, also on nodes without tasks
         if self._lost:
             self._charge_losses()
         written = self._completions.flush(is_urgent=self._router.is_draining or not self._in_flight)
