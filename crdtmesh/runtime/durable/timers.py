@@ -13,6 +13,7 @@ from contextlib import suppress
 from heapq import heapify, heappop, heappush
 from typing import Final, NamedTuple
 
+from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
@@ -70,7 +71,9 @@ class Timers:
             return
         epoch = armed[1] + 1 if armed else 0
         self._armed[address] = timers, epoch
-        starts, now_ms = self._starts(address), self._kernel.agreed_ms
+        now_ms = self._kernel.agreed_ms
+        # A start time in the future came from a fast clock. If it were kept, each restart would begin a full period.
+        starts = {action: at_ms for action, at_ms in self._starts(address).items() if at_ms <= now_ms + DRIFT_MS_MAX}
         stored = [action for action, period_ms in timers if period_ms >= STORED_MS_MIN]
         if not self._owns(address):
             starts = {}

@@ -299,3 +299,16 @@ def test_restarts_do_not_starve_an_interval_timer(is_stateful, period_ms, up_ms,
         node.runtime._scheduler.end(REPORT)  # as a restart does
         after(node, down_ms)
     assert runs == seen
+
+
+def test_restarts_do_not_starve_an_interval_timer_that_began_under_a_fast_clock():
+    node, seen = agreeing(), []
+    for error_ms in (DAY_MS, -DAY_MS, 0):
+        node.wall_ms += error_ms
+        host = node.connect(definition(REPORT, timers=(("echo", 12_000),), is_eager=True))
+        after(node, 1)
+        after(node, 7_000)
+        seen.append(ticks(host))
+        node.lose(host)
+        node.runtime._scheduler.end(REPORT)  # as a restart does
+    assert [0, 0, 1] == seen
