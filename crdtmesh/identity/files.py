@@ -17,7 +17,7 @@ from typing import Final
 from crdtmesh.common.operating_system import lock_file, sync
 from crdtmesh.identity.errors import IdentityError
 
-# A chain of certificates takes 1 to 4 KiB each; nothing here is larger.
+# A certificate takes 1 to 4 KiB, so this is ample for a chain and for all other identity files.
 FILE_SIZE_BYTES_MAX: Final = 256 * 1024
 
 
@@ -29,27 +29,27 @@ class IdentityFolder:
 
     @property
     def authority(self) -> Path:
-        """The authority's certificate; several while one replaces another."""
+        """The authority's certificate. The file has several certificates while the authority is being replaced."""
         return self.path / "authority.pem"
 
     @property
     def authority_key(self) -> Path:
-        """The authority's private key: only on the machine that issues."""
+        """The authority's private key. It exists only on the machine that issues certificates."""
         return self.path / "authority.key"
 
     @property
     def gossip_keys(self) -> Path:
-        """The keys that seal gossip, one on a line."""
+        """The keys that encrypt gossip, one per line."""
         return self.path / "gossip.keys"
 
     @property
     def cluster_secret(self) -> Path:
-        """The secret that placement is keyed with; the same on all nodes, never changed."""
+        """The key of the placement hash. It is the same on all nodes and never changes."""
         return self.path / "cluster.secret"
 
     @property
     def invitations(self) -> Path:
-        """Open invitations: hashes of their secrets, and how many uses and tries are left."""
+        """The open invitations: hashes of their secrets, and their remaining uses and failed attempts."""
         return self.path / "invitations.json"
 
     @property
@@ -59,12 +59,12 @@ class IdentityFolder:
 
     @property
     def tokens(self) -> Path:
-        """Hashes of the tokens that clients show at an endpoint beyond loopback."""
+        """Hashes of the bearer tokens that clients present at non-loopback endpoints."""
         return self.path / "tokens.json"
 
     @property
     def ticket_key(self) -> Path:
-        """The key by which nodes of this machine sign tickets if there are no gossip keys."""
+        """The key with which this machine's nodes sign access tickets if there are no gossip keys."""
         return self.path / "tickets.key"
 
     @property
@@ -73,11 +73,11 @@ class IdentityFolder:
         return self.path / "policies"
 
     def certificate(self, name: str, role: str = "node") -> Path:
-        """The private key and the certificate of one holder, in one file: both are replaced at once."""
+        """Returns the file with one holder's private key and certificate, which lets both be replaced atomically."""
         return self.path / f"{role}s" / f"{name}.pem"
 
     def inviter(self, name: str) -> Path:
-        """The name of the node that invited a node of this machine, until these two have met."""
+        """Returns the file that names the node which invited a local node. It is kept until the two have linked."""
         return self.path / "nodes" / f"{name}.inviter"
 
     def renewal(self, name: str) -> str:
@@ -91,14 +91,14 @@ class IdentityFolder:
 
 
 def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
-    """Writes a file that only its owner may read. After a crash it is whole, old or absent.
+    """Atomically writes a file that only its owner may read.
 
     Args:
-        path: of the file; its folder is made if absent.
-        replaces: whether a file that exists is replaced.
+        path: the file. Its folder is created if necessary.
+        replaces: whether an existing file is replaced.
 
     Raises:
-        IdentityError: the file exists, or can't be written; nothing was changed.
+        IdentityError: the file exists or can't be written. Nothing was changed.
     """
     beside = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
@@ -119,23 +119,23 @@ def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
 
 
 def replace_file(path: Path, data: bytes) -> None:
-    """Replaces a file that only one process writes: synced, for its owner alone. Never makes the folder.
+    """Atomically replaces an owner-only file that has a single writer. Does not create the folder.
 
     Raises:
         OSError: the file can't be written; it is unchanged.
     """
     fresh = path.with_suffix(".new")
-    fresh.unlink(missing_ok=True)  # of a process that was killed
+    fresh.unlink(missing_ok=True)  # left by a process that was killed
     _write_synced(fresh, data)
     fresh.replace(path)
 
 
 @contextlib.contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Keeps other processes from changing a file while the block reads it and replaces it.
+    """Holds an exclusive lock for a read-modify-write of a file.
 
-    Example: of two commands at once, one revokes a token and the other issues one. Without the lock the second one
-    writes back the token that the first has removed.
+    For example, one command may revoke a token while another issues one. Without the lock, the second could write back
+    the token that the first has removed.
 
     Raises:
         IdentityError: its folder can't be written.
@@ -153,7 +153,7 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def append_line(path: Path, line: str) -> None:
-    """Adds a line to a file, and syncs it. A full disk or a power cut may damage this line, and no other.
+    """Appends a line to a file and syncs it. A full disk or a power failure can damage only this line.
 
     Raises:
         IdentityError: it can't be written.
@@ -175,7 +175,9 @@ def append_line(path: Path, line: str) -> None:
 
 
 def read_secret(path: Path) -> bytes:
-    """Reads a file that only its owner may read; if root mounted it, as Kubernetes does secrets, its group may too.
+    """Reads a secret file, which must be private to its owner.
+
+    If root owns the file, as with secrets that Kubernetes mounts, its group may read it too.
 
     Raises:
         IdentityError: the file is absent, too large, or open to others.
@@ -207,7 +209,7 @@ def _write_synced(path: Path, data: bytes) -> None:
 
 
 def _sync_folder(path: Path) -> None:
-    # Some file systems do not sync folders; the file itself is synced there as well.
+    # Some file systems cannot sync folders. The file's contents are still synced.
     with contextlib.suppress(OSError):
         handle = os.open(path, os.O_RDONLY)
         try:
