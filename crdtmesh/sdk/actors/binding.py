@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record, takes_objects
-from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.errors import DefinitionError
 
 MISSING: Final = inspect.Parameter.empty
@@ -77,7 +77,7 @@ class Signature:
             DefinitionError: it has no context parameter, takes `*args` or `**kwargs`, or an annotation is not
                 supported.
         """
-        declared = list(inspect.signature(function).parameters.values())
+        declared = list(signature_of(function).parameters.values())
         positional = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
         if len(declared) < 2 or any(parameter.kind not in positional for parameter in declared[:2]):
             raise DefinitionError(f"action {action!r}: expected a method with (self, ctx, ...), got {_show(declared)}")
@@ -199,8 +199,7 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
 
 def _hints(function: Callable[..., Any], action: str) -> dict[str, Any]:
     try:
-        # `Context` is supplied here, so that user modules may import it under TYPE_CHECKING only.
-        return typing.get_type_hints(function, localns={"Context": Context})
+        return hints_of(function)
     except NameError as error:
         raise DefinitionError(f"action {action!r}: an annotation names something unknown: {error}") from None
 

@@ -21,6 +21,7 @@ from crdtmesh.sdk.actors.binding import BindingError, Signature
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
+from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
 
@@ -61,7 +62,7 @@ class _EventClasses:
 
 def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
     """Returns the event classes in a parameter's annotation, or None if the handler takes events as they are stored."""
-    annotation = typing.get_type_hints(method, localns={"Context": Context}).get(parameter, Any)
+    annotation = hints_of(method).get(parameter, Any)
     is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
     kinds = typing.get_args(annotation) if is_union else (annotation,)
     return _EventClasses(kinds) if all(map(is_record, kinds)) else None

@@ -17,8 +17,8 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Ma
 from typing import Any, Final, Literal, Union
 
 from crdtmesh.sdk.actors.checks import required_keys
-from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, is_typed_dict, json_value
+from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.payloads import is_model
@@ -73,7 +73,7 @@ def summary_of(documented: object) -> str:
 
 def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
     """Returns the argument's schema: that of a sole parameter, titled with its name, or an object for several."""
-    hints = _hints(action)
+    hints = hints_of(action.call)
 
     def field(parameter: inspect.Parameter) -> dict[str, Any]:
         hint = hints.get(parameter.name, Any)
@@ -82,7 +82,7 @@ def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None
         schema = {**found.of(hint), "title": parameter.name}
         return schema if parameter.default is parameter.empty else schema | _default(parameter.default)
 
-    declared = list(inspect.signature(action.call).parameters.values())[2:]
+    declared = list(signature_of(action.call).parameters.values())[2:]
     if len(declared) <= 1:
         return field(declared[0]) if declared else None
     return {
@@ -95,14 +95,10 @@ def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None
 
 def answer_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
     """Returns the schema of an action's result, or of each item if it streams. Returns None for `-> None`."""
-    answer = _hints(action).get("return", Any)
+    answer = hints_of(action.call).get("return", Any)
     if action.is_stream:
         answer = next(iter(typing.get_args(answer)), Any)
     return None if answer in (None, type(None)) else found.of(answer)
-
-
-def _hints(action: ActionSpec) -> dict[str, Any]:
-    return typing.get_type_hints(action.call, localns={"Context": Context})
 
 
 def _default(value: Any) -> dict[str, Any]:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import functools
 import inspect
-import typing
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
 from crdtmesh.sdk.actors.checks import check_for
-from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.decorators import declarations_of, marks_of
+from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.actors.proxy import ActorProxy, Invoker
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
@@ -110,9 +109,9 @@ def _action_of(actor_class: type, attribute: str) -> _Action:
     if marks is None or not callable(method):
         known = [each for each in dir(actor_class) if marks_of(inspect.getattr_static(actor_class, each))]
         raise AttributeError(f"{actor_class.__name__} has no action {attribute!r:.64}; {nearest(attribute, known)}")
-    signature = inspect.signature(method)
+    signature = signature_of(method)
     parameters = list(signature.parameters.values())[2:]
-    returns = typing.get_type_hints(method, localns={"Context": Context}).get("return", Any)
+    returns = hints_of(method).get("return", Any)
     return _Action(marks.name or attribute, signature.replace(parameters=parameters), _readable(returns))
 
 

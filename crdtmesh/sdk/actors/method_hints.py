@@ -1,0 +1,44 @@
+"""Reads the signatures and annotations of users' methods in the same way on every version of Python.
+
+From Python 3.14, an annotation needs no quotes to name something that does not exist at run time. The standard
+functions then raise `NameError` before they look at the names that their caller supplies.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import typing
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+from crdtmesh.sdk.actors.context import Context
+
+
+def signature_of(method: Callable[..., Any]) -> inspect.Signature:
+    """Returns a method's signature, even if an annotation names something unknown."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(method, annotation_format=Format.FORWARDREF)
+    return inspect.signature(method)
+
+
+def hints_of(method: Callable[..., Any]) -> dict[str, Any]:
+    """Returns a method's evaluated annotations. User modules may import `Context` under `TYPE_CHECKING` only.
+
+    Raises:
+        NameError: an annotation names something else that is unknown.
+    """
+    supplied = {"Context": Context}
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format, get_annotations
+
+        inner = inspect.unwrap(method)
+        deferred = SimpleNamespace(
+            __annotations__=get_annotations(method, format=Format.FORWARDREF),
+            __type_params__=getattr(inner, "__type_params__", ()),
+        )
+        return typing.get_type_hints(deferred, getattr(inner, "__globals__", {}), supplied)
+    return typing.get_type_hints(method, localns=supplied)
