@@ -55,10 +55,11 @@ test: setup  ## linters, unit and property tests, a few simulator seeds and real
 test-all: setup  ## make test, then browsers, Serf, the SDKs, the compiled wheel and the oldest dependencies
 	PYTHON=$(BIN)/python scripts/test_all.sh
 
-lint: setup  ## ruff, mypy and the import contracts
+lint: setup  ## ruff, mypy for Linux, macOS and Windows, and the import contracts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+	PYTHON=$(BIN)/python scripts/check_platforms.sh
 	$(BIN)/lint-imports
 
 proto: setup  ## regenerate the Python, Go and TypeScript code of proto/; needs Go and npm

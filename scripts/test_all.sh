@@ -95,6 +95,7 @@ stage "stores" e2e tests/stores
 stage "kubernetes" kubernetes
 stage "web UI" env PYTHON="$(realpath -s "$PYTHON")" tests/page/run.sh
 stage "editors, sdks" sdks
+stage "mypy for macOS and Windows" scripts/check_platforms.sh
 stage "oldest dependencies" oldest
 stage "oldest extras" "$PYTHON" scripts/lowest_extras.py
 stage "wheel" wheel

@@ -29,6 +29,40 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: make test PYTHON=python
 
+  # Much of `make test` needs Linux. These are the tests that Linux runs with a simulated macOS, and the portable suites.
+  macos:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: make setup PYTHON=python
+      - run: .venv/bin/python -m pytest -q tests/e2e/test_macos.py
+      - run: .venv/bin/python -m pytest -q -n auto tests/property tests/simulation/test_seeds.py
+
+  # No node runs here, so this only checks that the client loads and gets as far as connecting.
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 15
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - run: python -m pip install .
+      - run: python -P -c "from crdtmesh.sdk import Client, Host, sync"
+      - run: (crdtmesh status --timeout 1 2>&1 || true) | grep "start a node"
+      - run: (crdtmesh up 2>&1 || true) | grep WSL
+
   all:
     runs-on: ubuntu-latest
     container:
