@@ -7,13 +7,13 @@ is encoded and decoded before it is applied, so the method sees exactly what a l
 from __future__ import annotations
 
 import inspect
+import typing
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.evolution import EventReader
-from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
@@ -125,11 +125,11 @@ def appliers_of(actor_class: type) -> Appliers:
 
 
 def _event_of(method: Any) -> type:
-    parameters = list(signature_of(method).parameters) if inspect.isfunction(method) else []
-    if len(parameters) != 3 or inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
-        raise DefinitionError("expected a plain method with (self, state, event)")
-    try:
-        event = hints_of(method).get(parameters[2])
+    try:  # from Python 3.14, the signature evaluates annotations too
+        parameters = list(inspect.signature(method).parameters) if inspect.isfunction(method) else []
+        if len(parameters) != 3 or inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method):
+            raise DefinitionError("expected a plain method with (self, state, event)")
+        event = typing.get_type_hints(method).get(parameters[2])
     except NameError as error:
         raise DefinitionError(f"an annotation names something unknown: {error}") from None
     if isinstance(event, type) and is_record(event):
