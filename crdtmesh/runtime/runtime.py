@@ -422,10 +422,11 @@ class Runtime:
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
         """Handles the replica's `Changed` event, for local and remote changes. Call it before any other input."""
         is_of_mesh, is_companion = key.system == MESH_SYSTEM, SEPARATOR in key.key
-        if is_of_mesh:
-            self.jobs.changed(key)
-            if self._channels.changed(key, touched):
-                self._scheduler.owners_changed()
+        if is_of_mesh and self.jobs.changed(key):
+            self._scheduler.companion_changed(key, touched)  # it lists the calls and dead letters of jobs too
+            return
+        if is_of_mesh and self._channels.changed(key, touched):
+            self._scheduler.owners_changed()
         if is_companion and self._scheduler.companion_changed(key, touched):
             return
         if is_of_mesh:

@@ -121,7 +121,9 @@ class Attempts:
         job = job._replace(run=run, attempt=job.attempt + 1, due_ms=0, is_placed=True, reason="")
         if is_failover:
             job = job._replace(label=FAILOVER + self._here, node=self._here)
-        metadata = call.metadata if job.attempt == 1 else {**call.metadata, ATTEMPT_METADATA: str(job.attempt)}
+        metadata = dict(call.metadata)
+        if job.attempt != 1:
+            metadata[ATTEMPT_METADATA] = str(job.attempt)
         self._last_call += 1
         extra = CallExtra(metadata, call.caller)
         request = (self._last_call, call.actor, call.action, call.type_url, call.payload, 0, extra)
@@ -143,7 +145,7 @@ class Attempts:
         """Returns the version that an attempt may write; None if the job has ended or has another owner."""
         if record is None or record.job.ending is not None or record.job.generation != attempt.job.generation:
             return None
-        job = record.job._replace(run=attempt.run)
+        job = record.job if record.job.run == attempt.run else record.job._replace(run=attempt.run)
         if attempt.job.label.startswith(FAILOVER):
             return job._replace(label=attempt.job.label, node=self._here)
         return job if job.node == self._here else None

@@ -15,7 +15,7 @@ from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.work_counts import WorkCount
 
 
-class _Stage(enum.Enum):
+class _Stage(enum.IntEnum):
     DELAYED = enum.auto()
     WAITING = enum.auto()
     RUNNING = enum.auto()

@@ -151,13 +151,15 @@ class Jobs:
 
     # --- events
 
-    def changed(self, key: EntryKey) -> None:
-        """Handles a changed entry if it is a job's record or call."""
+    def changed(self, key: EntryKey) -> bool:
+        """Handles a changed entry. Returns False if it is not a job's record or one of its companion entries."""
         name = records.job_in(key)
         if not name:
-            return
+            return False
         owner = self._index.owner(name)
-        record = self._store.refresh(name)
+        is_new, record = self._store.take_change(name)
+        if not is_new:
+            return True
         if record is not None:
             job = record.job
             if job.node == self._here and owner != self._here and job.is_placed and not job.is_final:
@@ -166,6 +168,7 @@ class Jobs:
             self._wake(job.kind)
         self._review(name, record)
         self._arm()
+        return True
 
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a commit ticket. Tickets of other components are ignored."""

@@ -11,7 +11,7 @@ _Item: TypeAlias = tuple[int, int, int, str]
 """The negated priority, the time since which the job is due, a sequence number, and the id."""
 
 
-class Lane(enum.Enum):
+class Lane(enum.IntEnum):
     """A queue for jobs with the same start condition. Separate lanes prevent head-of-line blocking."""
 
     NORMAL = enum.auto()

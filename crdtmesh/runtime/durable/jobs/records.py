@@ -20,7 +20,7 @@ older version.
 """
 
 import enum
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -29,7 +29,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.durable_calls import JOB_PREFIX, beside
+from crdtmesh.replication.state.durable_calls import CALL_TYPE, CALLS_MARK, JOB_PREFIX
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
@@ -177,8 +177,8 @@ class Job(NamedTuple):
 
     @property
     def call_key(self) -> EntryKey:
-        """The entry that stores its call."""
-        return beside(key_of(self.id), f"{self.at_ms:016x}\x1f{self.id}")
+        """The companion entry of its record that stores its call."""
+        return call_key_of(self.id, self.at_ms)
 
     @property
     def ballot(self) -> Ballot | None:
@@ -191,6 +191,11 @@ class Job(NamedTuple):
 def key_of(job: str) -> EntryKey:
     """Returns the key of a job's record."""
     return EntryKey(MESH_SYSTEM, f"{JOB_PREFIX}{job}{_MARK}", _TYPE)
+
+
+def call_key_of(job: str, at_ms: int) -> EntryKey:
+    """Returns the key of a job's call with this due time."""
+    return EntryKey(MESH_SYSTEM, f"{JOB_PREFIX}{job}{_MARK}{CALLS_MARK}{at_ms:016x}\x1f{job}", CALL_TYPE)
 
 
 def known(replica: Replica) -> Iterator[str]:
@@ -222,6 +227,18 @@ def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
     else:
         level = 3
     return job.generation, level, False, False, False, job.label
+
+
+def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
+    """Returns the version with the highest rank, and the unfinished failover versions, which have no rank."""
+    best: Job | None = None
+    failovers: list[Job] = []
+    for job in versions:
+        if job.label.startswith(FAILOVER) and not job.is_final:
+            failovers.append(job)
+        elif best is None or rank(job) > rank(best):
+            best = job
+    return best, failovers
 
 
 def operations(job: Job) -> list[Operation]:

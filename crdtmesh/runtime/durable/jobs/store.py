@@ -1,14 +1,14 @@
-"""Reads and writes the records of jobs (`records`), caches decoded records, and keeps the index up to date."""
+"""Reads and writes the records of jobs (`records`) through the `cache`, and keeps the index up to date."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
-from crdtmesh.replication.outputs import EventRun
-from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.cache import CachedRecord, JobCache, Observed, Record
 from crdtmesh.runtime.durable.jobs.index import JobIndex
 from crdtmesh.runtime.durable.jobs.records import BALLOT, FAILOVER, FINAL, GENERATION_NOTE, LEGACY, SUBMITTED, Job, Run
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
@@ -16,49 +16,15 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE
 
+__all__ = ["JobStore", "Record"]
+
 TTL_MS_DEFAULT: Final = 24 * 3_600_000
 """How long a result is stored by default. A caller that asks for it the next morning still gets it."""
-
-_CACHED_MAX: Final = 1_024
-"""The size of the cache of decoded records. A node works on fewer records than this within one commit."""
 
 _CLEAR: Final = (Operation("clear"),)
 
 AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part]], None]
 """Replaces a call by a dead letter, and writes further parts in the same event."""
-
-
-class Record(NamedTuple):
-    """A decoded record.
-
-    Attributes:
-        job: the version with the highest rank. Its counters include the attempts of failovers.
-        failovers: the unfinished versions that the survivor of two voters wrote in the same generation.
-        versions: all versions.
-        keys: all keys of the map.
-        has_call: the call is stored here. It may arrive after the record, because events are not delivered in order.
-    """
-
-    job: Job
-    failovers: tuple[Job, ...]
-    versions: tuple[Job, ...]
-    keys: tuple[str, ...]
-    has_call: bool
-
-    @property
-    def shown(self) -> Job:
-        """The version that clients see: a running failover version if there is one, otherwise `job`."""
-        return next((each for each in self.failovers if each.run.is_running), self.job)
-
-
-class _Cached(NamedTuple):
-    """A cached record. It is valid while the record's entry and the call's entry are both unchanged."""
-
-    record: Record
-    view: EntryView
-    version: int
-    call: EntryView | None
-    call_version: int
 
 
 class JobStore:
@@ -76,7 +42,7 @@ class JobStore:
         self._replica = kernel.replica
         self._here = kernel.placement.node
         self._add_dead_letter = add_dead_letter
-        self._cache: dict[str, _Cached] = {}
+        self._cache = JobCache(kernel.replica)
         self._sizes: dict[str, int] = {}
         self.index = JobIndex()
         self.results_bytes = 0
@@ -99,45 +65,50 @@ class JobStore:
 
     def find(self, job: str) -> Record | None:
         """Returns the record of a job; None if the id is unknown or its result has expired."""
-        view = self._replica.peek(records.key_of(job))
-        cached = self._cache.get(job)
-        if cached is not None and cached.view is view and cached.version == cached.view.version:
-            call = self._replica.peek(cached.record.job.call_key)
-            if call is cached.call and (call is None or call.version == cached.call_version):
-                return cached.record
-        self._cache.pop(job, None)
-        record = None if view is None else self._decode(job, view.value())
-        if view is not None and record is not None:
-            if len(self._cache) >= _CACHED_MAX:
-                self._cache.clear()
-            call = self._replica.peek(record.job.call_key)
-            self._cache[job] = _Cached(record, view, view.version, call, 0 if call is None else call.version)
-        return record
+        cached = self._read(job)
+        return None if cached is None else cached.record
 
     def call_of(self, job: Job) -> ScheduledCall | None:
-        """Returns the call of a job; None if it was cleared or has not arrived."""
-        view = self._replica.peek(job.call_key)
-        return None if view is None else schedule_in(job.call_key, view.value())
+        """Returns the call of a job, which the caller must not modify; None if it was cleared or has not arrived."""
+        key = job.call_key
+        call = self._cache.call(job.id, key)
+        if call is None:
+            entry = Observed(self._replica, key)
+            call = None if entry.view is None else schedule_in(key, entry.view.value())
+            if call is not None:
+                self._cache.put_call(job.id, entry, call)
+        return call
 
-    def _decode(self, name: str, value: Any) -> Record | None:
+    def _read(self, name: str) -> CachedRecord | None:
+        if (cached := self._cache.record(name)) is not None:
+            return cached
+        entry = Observed(self._replica, records.key_of(name))
+        value: Any = None if entry.view is None else entry.view.value()
+        if not value:
+            return None
         versions = [
             self._resolve_legacy(each, value) if each.label == LEGACY else each
-            for each in records.versions_in(name, value or {})
+            for each in records.versions_in(name, value)
         ]
-        failovers = [each for each in versions if each.label.startswith(FAILOVER) and not each.is_final]
-        ranked = [each for each in versions if each not in failovers]
-        if not ranked:
+        return self._combine(entry, versions, tuple(value))
+
+    def _combine(self, entry: Observed, versions: list[Job], keys: tuple[str, ...]) -> CachedRecord | None:
+        """Builds a record from its versions, and caches it. Returns None if no version has a rank."""
+        job, failovers = records.split(versions)
+        if job is None:
             return None
-        if any(each.label != LEGACY for each in versions):
+        if len(versions) > 1 or job.label != LEGACY:
             self._replica.require_format(records.STORE_FORMAT)
-        job = ranked[0] if len(ranked) == 1 else max(ranked, key=records.rank)
-        has_call = self._replica.peek(job.call_key) is not None
-        if job.is_final and has_call and job.label != LEGACY:
+        call = Observed(self._replica, job.call_key)
+        if job.is_final and call.view is not None and job.label != LEGACY:
             job = self._reopened(job)
-        failovers = [each for each in failovers if each.generation == job.generation and not job.is_final]
+        if failovers:
+            failovers = [each for each in failovers if each.generation == job.generation and not job.is_final]
         for failover in failovers:
             job = _with_attempts_of(failover, job)
-        return Record(job, tuple(failovers), tuple(versions), tuple(value), has_call)
+        cached = CachedRecord(Record(job, tuple(failovers), tuple(versions), keys, call.view is not None), entry, call)
+        self._cache.put_record(cached)
+        return cached
 
     def _resolve_legacy(self, job: Job, value: Any) -> Job:
         """Decides whether a legacy job has ended.
@@ -162,9 +133,28 @@ class JobStore:
             return job
         return _reset(job)._replace(generation=generation, label=SUBMITTED + job.node, is_claimed=False, is_local=False)
 
+    def take_change(self, job: str) -> tuple[bool, Record | None]:
+        """Like `refresh`, but also returns False if the previous call has already returned this state of the job.
+
+        One replication event changes up to three entries of a job, and each change is reported separately.
+        """
+        cached = self._read(job)
+        if cached is not None:
+            if cached.is_announced:
+                return False, cached.record
+            cached.is_announced = True
+        return True, self._update_index(job, cached)
+
     def refresh(self, job: str) -> Record | None:
         """Updates the index after a change of a job's record or call, and returns the record."""
-        record = self.find(job)
+        return self._update_index(job, self._read(job))
+
+    def _update_index(self, job: str, cached: CachedRecord | None) -> Record | None:
+        record = None if cached is None else cached.record
+        if cached is not None:
+            if cached.is_indexed:
+                return record
+            cached.is_indexed = True
         self.results_bytes -= self._sizes.pop(job, 0)
         self.marked_running.pop(job, None)
         if record is None or not record.job.is_local or record.job.attempt or record.job.is_final:
@@ -188,23 +178,27 @@ class JobStore:
         """Whether the rules of older nodes apply: no ballots, and the last write wins."""
         return job.label == LEGACY and not self._kernel.records_owners
 
-    def create(self, job: Job, call: Operation, *, has_record: bool) -> None:
+    def create(self, job: Job, call: ScheduledCall, *, has_record: bool) -> None:
         """Stores a submission with its call, or the call alone if the record exists.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
+        storing = [Operation("set", (call.value,))]
         if has_record:
-            self._replica.apply(Update(job.call_key, [call]), wall_ms=self._kernel.wall_ms)
+            self._replica.apply(Update(call.key, storing), wall_ms=self._kernel.wall_ms)
             return
-        operations = records.operations(job)
+        key, operations = records.key_of(job.id), records.operations(job)
         if job.label == LEGACY:
             operations.append(records.legacy_target(job))
-        update = Update(records.key_of(job.id), operations, beside=[(job.call_key, [call])])
-        self._replica.apply(update, wall_ms=self._kernel.wall_ms)
+        is_fresh = self._replica.written(key) is None and self._replica.written(call.key) is None
+        self._replica.apply(Update(key, operations, beside=[(call.key, storing)]), wall_ms=self._kernel.wall_ms)
         if job.is_local and job.is_claimed:
             self.accepted_alone.add(job.id)
-        self.refresh(job.id)
+        cached = self._written(key, job) if is_fresh else self._read(job.id)
+        if is_fresh and cached is not None:
+            self._cache.put_call(job.id, cached.call, call)
+        self._update_index(job.id, cached)
 
     def write(self, record: Record, job: Job) -> EventRun | None:
         """Writes an open version, and removes the version that it supersedes. Returns the event, or None."""
@@ -215,11 +209,12 @@ class JobStore:
         operations = [*records.operations(job), *_removals(superseded)]
         # A record that is open again must lose the expiry of its earlier outcome.
         ttl_ms = None if self._replica.expires_ms(key) is None else 0
-        return self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms))
+        is_sole = record.keys == (job.label,) and self.find(job.id) is record
+        return self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms), job if is_sole else None)
 
     def finish(self, record: Record, job: Job) -> None:
         """Makes a version's outcome final. The same event clears the job's call or turns it into a dead letter."""
-        job = self._upgraded(job)._replace(is_final=True, run=job.run._replace(is_running=False, lost_count=0))
+        job = self._upgraded(job)._replace(is_final=True, run=Run(False, 0, job.run.fraction, job.run.text))
         operations = records.operations(job)
         if job.label != LEGACY:
             operations += _removals([key for key in record.keys if key != FINAL + job.label])
@@ -231,7 +226,8 @@ class JobStore:
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
             beside = [] if call is None else [call.ending]
-            self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=beside))
+            update = Update(key, operations, ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=beside)
+            self._apply(job.id, update, job if self.find(job.id) is record else None)
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
         try:
@@ -258,13 +254,21 @@ class JobStore:
     def _upgraded(self, job: Job) -> Job:
         return job._replace(label=BALLOT) if job.label == LEGACY and self._kernel.records_owners else job
 
-    def _apply(self, job: str, update: Update) -> EventRun | None:
+    def _apply(self, job: str, update: Update, sole: Job | None = None) -> EventRun | None:
+        """Applies an update. `sole` is the version that it writes, if the record has no other key afterwards."""
         try:
             event = self._replica.apply(update, wall_ms=self._kernel.wall_ms).event
         except ReplicationError:
             return None
-        self.refresh(job)
+        self._update_index(job, self._read(job) if sole is None else self._written(update.key, sole))
         return event
+
+    def _written(self, key: EntryKey, job: Job) -> CachedRecord | None:
+        """Returns a record whose only key holds a version that was just written, without decoding it if possible."""
+        entry = Observed(self._replica, key)
+        if entry.view is None or job.label == LEGACY or isinstance(job.ending, CallFailure):
+            return self._read(job.id)  # the stored form of these has fewer fields
+        return self._combine(entry, [job], (FINAL + job.label if job.is_final else job.label,))
 
 
 def _removals(keys: Sequence[str]) -> list[Operation]:

@@ -12,7 +12,6 @@ from crdtmesh.common.call_metadata import (
     JOB_TTL_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
-from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.agreement.ballots import NO_BALLOT
@@ -21,13 +20,13 @@ from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
 from crdtmesh.runtime.durable.jobs.records import BALLOT, SUBMITTED, Job, key_of
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.durable.task import TIME_MS_MAX
+from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, CallDetails, CallKind, plain
+from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, CallDetails, CallKind
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 
@@ -75,20 +74,20 @@ class Submissions:
         asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), now_ms)
         # A job without a delay is stored with due time 0, so that it is due on every node even if this clock is ahead.
         at_ms = asked_ms if asked_ms > now_ms + AT_ONCE_MS else 0
-        job = Job(name, actor, action, at_ms, self._kernel.placement.node, asked_ms=asked_ms, due_ms=at_ms)
+        here, priority = self._kernel.placement.node, numbers.pop("priority", 0)
+        job = Job(name, actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
         # A record may arrive without its call, and the call may even have been lost with a disk. A repeated submission
         # then supplies the call.
         if problem is None and (known is None or not (known.has_call or known.job.is_final)):
             metadata[OPERATION_METADATA] = name
-            job = self._first_version(job._replace(priority=numbers.pop("priority", 0)), is_new=is_new)
-            job = job if known is None else known.job
+            job = self._first_version(job, is_new=is_new) if known is None else known.job
             notes: dict[str, PlainValue] = {**numbers, ASKED_NOTE: job.asked_ms}
             about = CallDetails(CallKind.JOB, extra.by, notes)
-            call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
+            call = ScheduledCall(job.call_key, actor, action, type_url, payload, metadata, extra.caller, about)
             try:
-                self._store.create(job, Operation("set", (call,)), has_record=known is not None)
+                self._store.create(job, call, has_record=known is not None)
                 turn.has_written = True
             except (CrdtError, ReplicationError) as error:
                 problem = refusal(error)
@@ -102,11 +101,10 @@ class Submissions:
         if not self._kernel.records_owners:
             return job
         lease = self._kernel.lease
-        job = job._replace(is_local=not lease.is_current)
         is_only_voter = lease.is_current and lease.voters <= {job.node}
         if is_new or (is_only_voter and self._kernel.replica.promised(key_of(job.id)) == NO_BALLOT):
-            return job._replace(label=BALLOT)
-        return job._replace(label=SUBMITTED + job.node, is_claimed=False)
+            return job._replace(label=BALLOT, is_local=not lease.is_current)
+        return job._replace(label=SUBMITTED + job.node, is_local=not lease.is_current, is_claimed=False)
 
     def _problem(self, job: Job) -> tuple[ErrorCode, str] | None:
         """Returns why a new job is refused, or None."""

@@ -5,6 +5,7 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.jobs import records
+from crdtmesh.runtime.durable.jobs.cache import JobCache
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.errors import ErrorCode
@@ -339,7 +340,8 @@ def test_idle_node_reads_no_record_of_the_waiting_jobs_of_another_node(monkeypat
         cluster.submit("a", f"j{number}")
     cluster.run(2_000)
     reads = []
-    monkeypatch.setattr(records, "key_of", lambda job, key_of=records.key_of: reads.append(job) or key_of(job))
+    lookup = JobCache.record  # every read of a record begins here
+    monkeypatch.setattr(JobCache, "record", lambda cache, job: reads.append(job) or lookup(cache, job))
     cluster.run(20_000)
     assert {"j3"} == set(reads)  # only the owner, and only the head of its queue
 

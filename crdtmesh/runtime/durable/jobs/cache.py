@@ -1,0 +1,117 @@
+"""Decoded records and calls of the jobs that a node is working on.
+
+A job's record is read about twenty times between its submission and its result. A cached value is checked against the
+versions of its entries on every read, so it is never stale, even before the runtime has been notified of a change.
+"""
+
+from typing import Final, NamedTuple
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
+
+CACHED_MAX: Final = 1_024
+"""The most records, and the most calls. A node works on fewer jobs than this within one commit."""
+
+CALL_BYTES_MAX: Final = 4_096
+"""A larger call is not cached, because the cache would hold a second copy of its argument."""
+
+
+class Record(NamedTuple):
+    """A decoded record.
+
+    Attributes:
+        job: the version with the highest rank. Its counters include the attempts of failovers.
+        failovers: the unfinished versions that the survivor of two voters wrote in the same generation.
+        versions: all versions.
+        keys: all keys of the map.
+        has_call: the call is stored here. It may arrive after the record, because events are not delivered in order.
+    """
+
+    job: Job
+    failovers: tuple[Job, ...]
+    versions: tuple[Job, ...]
+    keys: tuple[str, ...]
+    has_call: bool
+
+    @property
+    def shown(self) -> Job:
+        """The version that clients see: a running failover version if there is one, otherwise `job`."""
+        for failover in self.failovers:
+            if failover.run.is_running:
+                return failover
+        return self.job
+
+
+class Observed:
+    """The state of an entry at one moment. `view` is None if the entry was empty."""
+
+    __slots__ = ("key", "version", "view")
+
+    def __init__(self, replica: Replica, key: EntryKey) -> None:
+        self.key: Final = key
+        self.view: Final = replica.peek(key)
+        self.version: Final = 0 if self.view is None else self.view.version
+
+    def is_current(self, replica: Replica) -> bool:
+        """Whether the entry is certainly unchanged."""
+        view = replica.peek(self.key)
+        return view is self.view and (view is None or view.version == self.version)
+
+
+class CachedRecord:
+    """A record, which is valid while its own entry and the entry of its call are unchanged.
+
+    Attributes:
+        is_indexed: the index reflects this state of the job.
+        is_announced: `JobStore.take_change` has reported this state of the job.
+    """
+
+    __slots__ = ("call", "entry", "is_announced", "is_indexed", "record")
+
+    def __init__(self, record: Record, entry: Observed, call: Observed) -> None:
+        self.record: Final = record
+        self.entry: Final = entry
+        self.call: Final = call
+        self.is_indexed = False
+        self.is_announced = False
+
+
+class JobCache:
+    """Two bounded caches by job id. A full cache is emptied."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self._records: dict[str, CachedRecord] = {}
+        self._calls: dict[str, tuple[Observed, ScheduledCall]] = {}
+
+    def record(self, job: str) -> CachedRecord | None:
+        """Returns the record of a job if it is cached and valid."""
+        cached = self._records.get(job)
+        if cached is None or (cached.entry.is_current(self._replica) and cached.call.is_current(self._replica)):
+            return cached
+        del self._records[job]
+        return None
+
+    def put_record(self, cached: CachedRecord) -> None:
+        """Caches a record, and forgets the job's call if it was cleared."""
+        if len(self._records) >= CACHED_MAX:
+            self._records.clear()
+        self._records[cached.record.job.id] = cached
+        if not cached.record.has_call:
+            self._calls.pop(cached.record.job.id, None)
+
+    def call(self, job: str, key: EntryKey) -> ScheduledCall | None:
+        """Returns a job's call under a key if it is cached and valid."""
+        cached = self._calls.get(job)
+        return (
+            cached[1] if cached is not None and cached[0].key == key and cached[0].is_current(self._replica) else None
+        )
+
+    def put_call(self, job: str, entry: Observed, call: ScheduledCall) -> None:
+        """Caches a job's call, unless it is large."""
+        if entry.view is not None and entry.view.size_bytes <= CALL_BYTES_MAX:
+            if len(self._calls) >= CACHED_MAX:
+                self._calls.clear()
+            self._calls[job] = entry, call
