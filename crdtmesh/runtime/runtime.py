@@ -363,6 +363,7 @@ class Runtime:
     def peer_up(self, peer: str) -> None:
         """Records that the link to a peer is up."""
         self._routes.up(peer)
+        self.publishing.peer_up()
 
     def peer_down(self, peer: str) -> None:
         """Handles the loss of a link. Calls already sent to the peer fail with `peer_lost`; others are routed again.
@@ -582,6 +583,7 @@ class Runtime:
     def _run_requested_work(self) -> None:
         """Starts the calls, messages and jobs that finished turns have requested."""
         self._kernel.lease.notify()
+        self.publishing.settle()
         if self._replies.awaiting_relay:
             self._relay.run(now_ns=self._kernel.now_ns)
             self._in_doubt_writes.take(now_ns=self._kernel.now_ns)

@@ -8,7 +8,7 @@ nodes are reachable:
   back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it knows.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -27,6 +27,7 @@ from crdtmesh.runtime.messages import (
     TurnEffects,
 )
 from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.message_batches import MessageBatches
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
@@ -42,6 +43,12 @@ from crdtmesh.runtime.workflow import Broadcast, Workflow
 
 LINKS_NS: Final = 5_000_000_000
 """How long a node that has just started waits for links to a majority before it publishes without one."""
+
+LINKS_NS_MAX: Final = 15_000_000_000
+"""The same wait if gossip shows that a majority is alive. The peers may still be in a pause between two dials."""
+
+_CATCH_UP_NS: Final = 2_000_000_000
+"""The time that such a late link gets for catching up."""
 
 CONFIRM_MS: Final = 2_000
 """How long a new subscription waits for the linked nodes. A node that stays silent this long has lost its lease."""
@@ -77,6 +84,8 @@ class Publishing:
         self._turns = turns
         self._lifecycle = lifecycle
         self._workflows = workflows
+        self._batches = MessageBatches(kernel, channels, replies)
+        self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # 0 once it has had links to a majority
         self._links_until_ns = kernel.now_ns + LINKS_NS
         # The peers that were linked when the latest catch-up round began.
         self._met: frozenset[str] = frozenset()
@@ -98,10 +107,18 @@ class Publishing:
             return now_ns >= self._links_until_ns or (bool(lease.voters) and self._has_met_all())
         if self._doubted_ns is None or self._doubted_ns + WANTED_NS <= now_ns:
             self._doubted_ns = now_ns
+        has_links = self._is_majority(self._routes.reachable)
+        if now_ns < self._starting_until_ns and not has_links and self._is_majority(self._remote_offers.live):
+            self._links_until_ns = max(self._links_until_ns, now_ns + _CATCH_UP_NS)
         if now_ns < max(self._links_until_ns, self._kernel.replica.lease.until_ns):
             return False  # it has just started, or a majority has answered and it is catching up
-        linked = sum(voter in self._routes.reachable or voter == self._kernel.placement.node for voter in lease.voters)
-        return linked < self._kernel.replica.lease.majority or self._doubted_ns + FRESH_NS <= now_ns
+        return not has_links or self._doubted_ns + FRESH_NS <= now_ns
+
+    def _is_majority(self, peers: Collection[str]) -> bool:
+        """Returns whether these peers and this node include a majority of the voters."""
+        kernel = self._kernel
+        count = sum(voter in peers or voter == kernel.placement.node for voter in kernel.lease.voters)
+        return count >= kernel.replica.lease.majority
 
     def _has_met_all(self) -> bool:
         """Returns whether this node is linked to all live nodes, and has caught up with them since the last new link.
@@ -113,6 +130,11 @@ class Publishing:
         if not linked <= self._met:
             self._met, self._round = linked, self._kernel.lease.begin_catch_up()
         return self._remote_offers.live <= linked and self._kernel.lease.has_caught_up_with(self._round, linked)
+
+    def peer_up(self) -> None:
+        """Handles a new link."""
+        if self._starting_until_ns and self._is_majority(self._routes.reachable):
+            self._starting_until_ns = 0
 
     def _lease_changed(self) -> None:
         if self._kernel.replica.lease.state is not LeaseState.WAITING:
@@ -137,8 +159,15 @@ class Publishing:
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, problem[1])
         else:
             turn.workflow = results.outbox.take_stateless(turn, workflow)
-            results.store_and_reply(turn, "", b"")
+            if turn.outbox_calls:
+                self._batches.add(turn, broadcast)
+            else:
+                self._replies.reply(turn, "", b"")
         return True
+
+    def settle(self) -> None:
+        """Writes the durable messages that clients have published in this loop iteration."""
+        self._batches.flush()
 
     def await_ready(self, caller: CallerId, call_id: int) -> None:
         """Replies as soon as `is_ready` is True."""

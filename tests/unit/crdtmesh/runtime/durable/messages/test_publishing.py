@@ -127,3 +127,17 @@ def test_ordered_listener_fetches_the_messages_of_an_earlier_run_first():
     listener.advance(1)
     assert ([1], []) == ([lag.pending for lag in listener.runtime.consumer_lags()], host.take())
     assert [[("echo", 1), ("echo", 2)]] == consume([host], lambda: run(100, publisher, listener))
+
+
+def test_node_waits_longer_for_its_first_links_if_gossip_shows_a_live_majority():
+    node = Node("a")
+    node.enlist("a", "b", "c")
+    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.at(node.now_ns, node.wall_ms).remote_offers_changed({"b": node.runtime.offers()}, {}, [])
+    node.advance(6_000)
+    call = send(node, 1)
+    node.advance(1_000)
+    assert node.outcome(call) is None
+    node.advance(11_000)
+    call = send(node, 2)
+    assert node.reply(call)

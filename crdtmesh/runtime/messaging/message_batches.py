@@ -1,0 +1,81 @@
+"""Group commit for the durable messages of clients: one replication event for each topic and loop iteration.
+
+The event adds several elements to the topic's blocks (`message_blocks`), as the relay of outbox calls does, so nodes of
+every version that has durable messages can apply it. A publisher gets its reply when the event is on disk.
+"""
+
+from typing import Final
+
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.options import COMPANIONS_PER_EVENT_MAX
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.messaging.channels import Channels
+from crdtmesh.runtime.messaging.message_blocks import BYTES_MAX, group_of
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.state.durable_calls import parts_beside
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.workflow import Broadcast
+
+COPIES_MAX: Final = COMPANIONS_PER_EVENT_MAX
+"""The most message copies that wait to be written. They fit into one event even if each is in a block of its own."""
+
+
+class MessageBatches:
+    """The messages that were accepted in this loop iteration and are not written yet.
+
+    At most `COPIES_MAX` copies and `BYTES_MAX` bytes wait, and a backlog can exceed its limits by that much. A larger
+    message is written alone, so that its rejection affects no other message.
+    """
+
+    def __init__(self, kernel: Kernel, channels: Channels, replies: Replies) -> None:
+        self._kernel = kernel
+        self._channels = channels
+        self._replies = replies
+        self._by_topic: dict[tuple[str, str], list[Turn]] = {}
+        self._copies = self._size_bytes = 0
+
+    def add(self, turn: Turn, broadcast: Broadcast) -> None:
+        """Takes a publish request whose `outbox_calls` are the copies of its message."""
+        copies = len(turn.outbox_calls)
+        size_bytes = copies * (len(broadcast.type_url) + len(broadcast.payload))
+        if self._copies + copies > COPIES_MAX or self._size_bytes + size_bytes > BYTES_MAX:
+            self.flush()
+        # From here on a timeout reports an unknown outcome, and a cancellation does not withdraw the message.
+        turn.phase, turn.has_written = TurnPhase.HELD, True
+        self._by_topic.setdefault((turn.call[1].system, broadcast.channel), []).append(turn)
+        self._copies += copies
+        self._size_bytes += size_bytes
+        if self._copies >= COPIES_MAX or self._size_bytes >= BYTES_MAX:
+            self.flush()
+
+    def flush(self) -> None:
+        """Writes all waiting messages, and holds their replies until the commit."""
+        if not self._by_topic:
+            return
+        by_topic, self._by_topic = self._by_topic, {}
+        self._copies = self._size_bytes = 0
+        for (system, topic), turns in by_topic.items():
+            try:
+                self._write(system, topic, turns)
+            except (CrdtError, ReplicationError) as error:
+                code, message = refusal(error)
+                for turn in turns:
+                    self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+                continue
+            for turn in turns:
+                self._replies.hold(turn, "", b"")
+
+    def _write(self, system: str, topic: str, turns: list[Turn]) -> None:
+        parts = parts_beside(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
+        # A subscription that has ended in the meantime has dropped its backlog, and must not get a new one.
+        subscribers = {group.actor for group in self._channels.groups(system, topic)}
+        parts = [part for part in parts if (group := group_of(part[0])) is not None and group.actor in subscribers]
+        if parts:
+            key, operations = parts[0]
+            self._kernel.replica.apply(Update(key, operations, beside=parts[1:]), wall_ms=self._kernel.wall_ms)
