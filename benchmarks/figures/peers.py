@@ -54,7 +54,7 @@ class Peer:
 REDIS: Final = (Peer("redis-server", "apt install redis-server", "--version"), Peer("redis", _EXTRA))
 # JetStream has counters since 2.12.
 NATS: Final = (
-    Peer("nats-server", "go install github.com/nats-io/nats-server/v2@latest, and add it to PATH", "-v", (2, 12)),
+    Peer("nats-server", "go install github.com/nats-io/nats-server/v2@v2.12, and add it to PATH", "-v", (2, 12)),
     Peer("nats-py", _EXTRA),
 )
 DRAMATIQ: Final = (*REDIS, Peer("dramatiq", _EXTRA))
