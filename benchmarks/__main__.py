@@ -27,6 +27,7 @@ BENCHMARKS: Final = (
     "views",
     "remote_call",
     "states",
+    "sdks",
     "kept_work",
     "growth",
     "many_actors",

@@ -6,7 +6,8 @@ reports the memory per job and the idle CPU share of each node, without its host
 `steady` submits jobs, publishes durable messages and writes expiring keys at a fixed rate for `--minutes`, through all
 nodes in turn, and checks every result. Job results and keys expire after a minute. It prints the memory, disk size and
 entry count of each node at intervals, and reports how much their peaks grew from the middle third of the run to the
-last third. Peaks are compared because logs are compacted periodically. Use `--minutes 90` for a result.
+last third. Peaks are compared because the sizes rise and fall: the log is replaced by checkpoints, and a removed entry is
+counted until its shard trims its index, which waits for 1,024 dot ranges. Use `--minutes 90` for a result.
 """
 
 from __future__ import annotations
@@ -144,11 +145,12 @@ async def _connected(nodes: Sequence[_Node]) -> AsyncIterator[list[Client]]:
 
 
 async def _until_gauge(nodes: Sequence[_Node], name: str, expected: int) -> None:
-    """Waits until the sum of a metric over the nodes has a value, and fails with the last sum if it does not."""
+    """Waits until a metric has a value on each node, and fails with the last value if it does not."""
     deadline_s = time.monotonic() + _TIMEOUT_S
-    while (total := sum([await node.gauge(name) for node in nodes])) != expected and time.monotonic() < deadline_s:  # noqa: ASYNC110 - other processes change it
-        await asyncio.sleep(1)
-    verify((name, expected), (name, total))
+    for node in nodes:
+        while (value := await node.gauge(name)) != expected and time.monotonic() < deadline_s:  # noqa: ASYNC110 - polls
+            await asyncio.sleep(1)
+        verify((name, expected), (name, value))
 
 
 async def _waiting_jobs(nodes: Sequence[_Node], count: int) -> list[Line]:

@@ -162,8 +162,7 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 		batch.Action = append(batch.Action, names.ofAction(next.action))
 		batch.TypeUrl = append(batch.TypeUrl, names.ofType(next.typeURL))
 		batch.Payload = append(batch.Payload, next.payload)
-		left := min(next.deadline.Sub(now).Milliseconds(), 1<<32-1)
-		batch.TimeoutMs = append(batch.TimeoutMs, uint32(max(1, left)))
+		batch.TimeoutMs = append(batch.TimeoutMs, timeoutMs(next.deadline.Sub(now)))
 		if len(next.metadata) > 0 {
 			batch.Extras = append(batch.Extras, &wire.CallExtra{Id: next.id, Metadata: next.metadata})
 		}
@@ -172,6 +171,9 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 	batch.Bindings = names.take()
 	return true
 }
+
+// timeoutMs converts the time until a deadline for a column of timeouts, in which 0 would mean no deadline.
+func timeoutMs(left time.Duration) uint32 { return uint32(max(1, min(left.Milliseconds(), 1<<32-1))) }
 
 // receive delivers replies to their callers, and requeues calls that a draining node rejected. It reports whether to
 // fail over now: the node is shutting down, no call is in flight, and there is another node.

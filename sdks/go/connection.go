@@ -33,6 +33,8 @@ type connection struct {
 	isName  bool // the host is a name, which may resolve to several nodes, as a Kubernetes Service does
 	open    func() *http.Client
 	http    atomic.Pointer[http.Client]
+
+	batching batching
 }
 
 // newConnection makes a connection for HOST:PORT, tls:HOST:PORT, unix:PATH or an absolute path. It is dialled when it is used.
@@ -72,9 +74,15 @@ func newConnection(address string, options *options) (*connection, error) {
 
 // renew makes further calls use a new connection, which may reach another node with this name. The node closes the old
 // connection.
-func (c *connection) renew() { c.http.Swap(c.open()).CloseIdleConnections() }
+func (c *connection) renew() {
+	c.http.Swap(c.open()).CloseIdleConnections()
+	c.batching.renew()
+}
 
-func (c *connection) close() { c.http.Load().CloseIdleConnections() }
+func (c *connection) close() {
+	c.batching.close()
+	c.http.Load().CloseIdleConnections()
+}
 
 // isDialError reports whether there never was a connection, so that nothing was sent.
 func isDialError(err error) bool {

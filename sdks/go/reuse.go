@@ -14,6 +14,12 @@ func reuse(message any) {
 	case *wire.ReplyBatch:
 		clear(m.Payload)
 		*m = wire.ReplyBatch{Id: m.Id[:0], TypeUrl: m.TypeUrl[:0], Payload: m.Payload[:0]}
+	case *wire.UnaryCalls:
+		clear(m.Rest)
+		*m = wire.UnaryCalls{Id: m.Id[:0], Head: m.Head[:0], Rest: m.Rest[:0], TimeoutMs: m.TimeoutMs[:0]}
+	case *wire.UnaryAnswers:
+		clear(m.Response)
+		*m = wire.UnaryAnswers{Id: m.Id[:0], Response: m.Response[:0]}
 	case *wire.TurnBatch:
 		clear(m.Payload)
 		*m = wire.TurnBatch{

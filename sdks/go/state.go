@@ -101,7 +101,7 @@ func askAt[Q, A any](ctx context.Context, mesh *Mesh, node *connection, method s
 		if ctx.Err() != nil {
 			return nil, contextError(ctx.Err(), false)
 		}
-		answer, err := unary[Q, A](ctx, node, method, request)
+		answer, err := batched[Q, A](ctx, node, method, request)
 		if isNamed || !mesh.calls.hasOther || CodeOf(err) != "draining" || MayHaveHappened(err) {
 			return answer, err
 		}

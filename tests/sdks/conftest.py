@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
 
-from crdtmesh.version import __version__
-from tests.sdks.programs import install_package
-from tests.sdks.toolchains import SDKS, require, run
+from tests.sdks.programs import install_package, make_go_module
+from tests.sdks.toolchains import require
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def typescript(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A project with the npm package in it."""
     require("npm")
@@ -27,11 +25,5 @@ def go_module(tmp_path: Path) -> Path:
     require("go")
     folder = tmp_path / "home-go"
     folder.mkdir()
-    run("go", "mod", "init", "home", folder=folder)
-    run(
-        *("go", "mod", "edit", "-require", f"example.com/crdtmesh@v{__version__}"),
-        *("-replace", f"example.com/crdtmesh={SDKS / 'go'}"),
-        folder=folder,
-    )
-    shutil.copy(SDKS / "go" / "go.sum", folder)
+    make_go_module(folder)
     return folder

@@ -6,7 +6,10 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from tests.sdks.toolchains import SDKS, run
+import pytest
+
+from crdtmesh.version import __version__
+from tests.sdks.toolchains import SDKS, require, run
 
 TYPESCRIPT: Final = SDKS / "typescript"
 
@@ -30,3 +33,28 @@ def copy_typescript(project: Path) -> list[str]:
     """Puts the program in TypeScript into a project with the package; its command."""
     shutil.copy(TYPESCRIPT / "test" / "program.js", project)
     return ["node", str(project / "program.js")]
+
+
+def make_go_module(folder: Path) -> None:
+    """Makes a folder a module that requires the Go SDK."""
+    run("go", "mod", "init", "home", folder=folder)
+    run(
+        *("go", "mod", "edit", "-require", f"example.com/crdtmesh@v{__version__}"),
+        *("-replace", f"example.com/crdtmesh={SDKS / 'go'}"),
+        folder=folder,
+    )
+    shutil.copy(SDKS / "go" / "go.sum", folder)
+
+
+def build_source(request: pytest.FixtureRequest, name: str, *, go: str, typescript: str) -> list[str]:
+    """Builds a program in the language that a fixture's parameter names, and returns its command."""
+    if request.param == "typescript":
+        path = request.getfixturevalue("typescript") / f"{name}.js"
+        path.write_text(typescript)
+        return ["node", str(path)]
+    require("go")
+    folder = request.getfixturevalue("tmp_path_factory").mktemp(name)
+    make_go_module(folder)
+    (folder / "main.go").write_text(go)
+    run("go", "build", "-o", name, "main.go", folder=folder)
+    return [str(folder / name)]

@@ -11,7 +11,7 @@ import pytest
 
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.conftest import Nodes
-from tests.sdks.toolchains import run
+from tests.sdks.programs import build_source
 
 IN_PYTHON = """
 import asyncio, json, sys
@@ -134,14 +134,7 @@ def command(request, tmp_path):
     if request.param == "python":
         (tmp_path / "retries.py").write_text(IN_PYTHON)
         return [sys.executable, str(tmp_path / "retries.py")]
-    if request.param == "go":
-        folder = request.getfixturevalue("go_module")
-        (folder / "host.go").write_text(IN_GO)
-        run("go", "build", "-o", "host", "host.go", folder=folder)
-        return [str(folder / "host")]
-    path = request.getfixturevalue("typescript") / "retries.js"
-    path.write_text(IN_TYPESCRIPT)
-    return ["node", str(path)]
+    return build_source(request, "retries", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
 async def listed(client, expected):

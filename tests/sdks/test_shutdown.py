@@ -9,7 +9,7 @@ import pytest
 
 from crdtmesh.sdk.client.client import Client
 from tests.e2e.conftest import Nodes
-from tests.sdks.toolchains import run
+from tests.sdks.programs import build_source
 
 IN_GO = """package main
 
@@ -76,14 +76,7 @@ process.exit(0)
 
 @pytest.fixture(params=["go", "typescript"])
 def command(request):
-    if request.param == "go":
-        folder = request.getfixturevalue("go_module")
-        (folder / "host.go").write_text(IN_GO)
-        run("go", "build", "-o", "host", "host.go", folder=folder)
-        return [str(folder / "host")]
-    path = request.getfixturevalue("typescript") / "shutdown.js"
-    path.write_text(IN_TYPESCRIPT)
-    return ["node", str(path)]
+    return build_source(request, "shutdown", go=IN_GO, typescript=IN_TYPESCRIPT)
 
 
 async def test_jobs_finish_within_the_drain_timeout_and_start_again_after_it(command, tmp_path):

@@ -5,12 +5,14 @@ import {
   create,
   type DescMessage,
   type DescMethodUnary,
+  fromBinary,
   type MessageInitShape,
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf'
 import type { Transport } from '@connectrpc/connect'
 import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node'
+import { Batching } from './batching.js'
 import { MeshError, notApplied, statusError, trailerError } from './errors.js'
 import { isOlder, VERSION } from './version.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
@@ -34,6 +36,7 @@ export class Connection {
   readonly headers: Record<string, string>
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
+  readonly #batching = new Batching(this)
   readonly #open: () => Http2SessionManager
   /** The current session and the previous one, which its node is about to close. */
   #sessions: Http2SessionManager[] = []
@@ -69,13 +72,15 @@ export class Connection {
       sessionManager,
       acceptCompression: [],
     })
+    this.#batching.renew()
   }
 
   close(): void {
+    this.#batching.close()
     for (const session of this.#sessions) session.abort()
   }
 
-  /** Makes a unary call. Throws a MeshError. */
+  /** Makes a unary call, on the shared stream if it is a state operation. Throws a MeshError. */
   async unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -83,14 +88,19 @@ export class Connection {
     signal?: AbortSignal,
   ): Promise<MessageShape<O>> {
     const message = create(method.input, request)
-    const size = sizeOf(method.input, message)
+    const data = serialized(method.input, message)
+    const size = data.length
     if (size > SENT_BYTES_MAX) {
       throw notApplied('invalid_request', `a message of ${size} bytes exceeds ${SENT_BYTES_MAX}; send less at a time`)
     }
     if (signal?.aborted) throw notApplied('cancelled', 'the caller stopped waiting before the call')
+    const until = performance.now() + timeoutMs
+    const batched = this.#batching.call(method, message, data, wholeMs(timeoutMs), signal)
+    const response = batched && (await batched)
+    if (response) return parsed(method.output, response)
     try {
-      const wholeMs = Math.min(Math.max(1, Math.ceil(timeoutMs)), TIMEOUT_MS_MAX) // a header has no fractions
-      const answer = await this.transport.unary(method, signal, wholeMs, this.headers, message as never)
+      const leftMs = wholeMs(until - performance.now())
+      const answer = await this.transport.unary(method, signal, leftMs, this.headers, message as never)
       const code = answer.trailer.get('crdtmesh-error')
       if (!code) return answer.message
       // Spawn's methods report errors in the trailers, with the gRPC status OK.
@@ -114,10 +124,28 @@ export class Connection {
   }
 }
 
-/** Returns the encoded size in bytes. Throws if a field cannot be encoded, such as NaN for an integer. */
-function sizeOf<I extends DescMessage>(type: I, message: MessageShape<I>): number {
+/** Rounds a timeout for a gRPC header, which has no fractions. */
+function wholeMs(timeoutMs: number): number {
+  return Math.min(Math.max(1, Math.ceil(timeoutMs)), TIMEOUT_MS_MAX)
+}
+
+function parsed<O extends DescMessage>(type: O, data: Uint8Array): MessageShape<O> {
   try {
-    return toBinary(type, message).length
+    // Bytes in the message are views of the input. A copy makes them plain arrays that do not pin a whole batch.
+    return fromBinary(type, new Uint8Array(data))
+  } catch (reason) {
+    throw new MeshError(
+      'unreadable_answer',
+      'unknown',
+      `the node's response can't be read: ${(reason as Error).message}`,
+    )
+  }
+}
+
+/** Throws if a field cannot be encoded, such as NaN for an integer. */
+function serialized<I extends DescMessage>(type: I, message: MessageShape<I>): Uint8Array {
+  try {
+    return toBinary(type, message)
   } catch (reason) {
     throw notApplied('invalid_request', (reason as Error).message)
   }
