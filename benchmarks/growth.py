@@ -6,8 +6,8 @@ reports the memory per job and the idle CPU share of each node, without its host
 `steady` submits jobs, publishes durable messages and writes expiring keys at a fixed rate for `--minutes`, through all
 nodes in turn, and checks every result. Job results and keys expire after a minute. It prints the memory, disk size and
 entry count of each node at intervals, and reports how much their peaks grew from the middle third of the run to the
-last third. Peaks are compared because the sizes rise and fall: the log is replaced by checkpoints, and a removed entry is
-counted until its shard trims its index, which waits for 1,024 dot ranges. Use `--minutes 90` for a result.
+last third. Peaks are compared because the sizes rise and fall: the log is replaced by checkpoints, and a removed entry
+is counted until its shard trims its index, which waits for 1,024 dot ranges. Use `--minutes 90` for a result.
 """
 
 from __future__ import annotations

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -26,6 +28,7 @@ type ActorType[S State] struct {
 	channels   []*wire.Channel
 	inOrder    []string
 	retries    map[string]Retry
+	limits     map[string]int
 	err        error
 }
 
@@ -93,6 +96,10 @@ func (a *ActorType[S]) Every(period time.Duration, action string) *ActorType[S] 
 // Cron schedules an action, without an argument: a.Cron("0 6 * * *", "Europe/Berlin", "report"). Each occurrence runs
 // once in the mesh. An empty zone means UTC.
 func (a *ActorType[S]) Cron(times, zone, action string) *ActorType[S] {
+	if zone == "localtime" || strings.Contains(times, "TZ=localtime") {
+		const advice = "the zone 'localtime' can differ between nodes; name a zone such as Europe/Berlin"
+		slog.Warn(fmt.Sprintf("crdtmesh: actor %s, action %s: %s", a.name, action, advice))
+	}
 	a.crons = append(a.crons, [3]string{action, times, zone})
 	return a
 }
@@ -111,6 +118,18 @@ func (a *ActorType[S]) Listen(topic, action string) *ActorType[S] {
 func (a *ActorType[S]) ListenInOrder(topic, action string) *ActorType[S] {
 	a.inOrder = append(a.inOrder, action)
 	return a.Listen(topic, action)
+}
+
+// Limit sets how many jobs of an action this host runs at once; 16 by default. Further jobs wait, or go to other hosts.
+func (a *ActorType[S]) Limit(action string, slots int) *ActorType[S] {
+	if slots < 1 {
+		a.refuse("actor %s, action %s: expected a limit of 1 or more, got %d", a.name, action, slots)
+	}
+	if a.limits == nil {
+		a.limits = map[string]int{}
+	}
+	a.limits[action] = slots
+	return a
 }
 
 func (a *ActorType[S]) refuse(format string, arguments ...any) {
@@ -188,7 +207,7 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 	return &definition{declared, func() State { return a.newState() }, a.handlers}, nil
 }
 
-// declareCalls adds the actor's timers, schedules, subscriptions and retry policies to its declaration.
+// declareCalls adds the actor's timers, schedules, subscriptions, limits and retry policies to its declaration.
 func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	called := []string{}
 	for _, timer := range a.timers {
@@ -201,9 +220,10 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 		called = append(called, channel.Action)
 	}
 	called = append(called, slices.Sorted(maps.Keys(a.retries))...)
+	called = append(called, sortedKeys(a.limits)...)
 	for _, action := range called {
 		if a.handlers[action] == nil {
-			return fmt.Errorf("actor %s has no action %q for its timer, topic or retry policy", a.name, action)
+			return fmt.Errorf("actor %s has no action %q for its timer, topic, limit or retry policy", a.name, action)
 		}
 	}
 	if len(called) == 0 {
@@ -229,6 +249,17 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 			return err
 		}
 		declared.Metadata.Tags["crdtmesh.retry"] = string(text)
+	}
+	if len(a.limits) > 0 {
+		limits := [][2]any{}
+		for _, action := range sortedKeys(a.limits) {
+			limits = append(limits, [2]any{action, a.limits[action]})
+		}
+		text, err := json.Marshal(limits)
+		if err != nil {
+			return err
+		}
+		declared.Metadata.Tags["crdtmesh.limits"] = string(text)
 	}
 	if len(a.crons) > 0 {
 		crons, err := json.Marshal(a.crons)

@@ -77,6 +77,15 @@ func (a *answers) fail(failure *wire.TurnFailure) {
 	batch.Failures = append(batch.Failures, failure)
 }
 
+// addStep queues a job's progress report, and gets it sent.
+func (a *answers) addStep(step *wire.JobStep) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	batch := a.last(len(step.Text))
+	batch.Steps = append(batch.Steps, step)
+	a.wake()
+}
+
 func (a *answers) wake() {
 	select {
 	case a.hasWork <- struct{}{}:

@@ -1,6 +1,7 @@
 package crdtmesh
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
@@ -116,7 +117,7 @@ func (c *cell) run(next *task) {
 		if reason := recover(); reason != nil || !hasReturned {
 			slog.Error("crdtmesh: a handler panicked", "actor", c.id.GetName(), "action", next.action, "reason", reason, "stack", string(debug.Stack()))
 			failure := &wire.TurnFailure{Message: describe(reason)}
-			if next.context.tell != nil { // a job
+			if next.context.progress != nil { // a job
 				failure.Traceback = string(debug.Stack())
 			}
 			c.fail(next, failure)
@@ -131,6 +132,9 @@ func (c *cell) run(next *task) {
 	} else if err := c.do(next, handle); err != nil {
 		failure := failureOfTurn(err)
 		failure.IsFinal = handle.retriesOn != nil && !handle.retriesOn(err)
+		if next.context.progress != nil {
+			failure.Traceback = traceOf(err)
+		}
 		c.fail(next, failure)
 	}
 	hasReturned = true
@@ -163,6 +167,7 @@ func (c *cell) do(next *task, handle *handler) error {
 			return err
 		}
 	}
+	next.context.progress.end()
 	if err := c.turns.answers.add(done); err != nil {
 		return err
 	}
@@ -175,7 +180,18 @@ func (c *cell) fail(next *task, failure *wire.TurnFailure) {
 		c.state.rollBack()
 	}
 	failure.Turn = next.turn
+	next.context.progress.end()
 	c.turns.answers.fail(failure)
+}
+
+// traceOf returns the stack trace of an error that prints one with %+v, as those of github.com/pkg/errors do, or "".
+func traceOf(err error) string {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if detailed := fmt.Sprintf("%+v", err); detailed != err.Error() {
+			return detailed
+		}
+	}
+	return ""
 }
 
 // describe returns the error message for a handler that panicked or exited its goroutine.

@@ -21,8 +21,6 @@ const (
 	jobNewMetadata      = "crdtmesh.job-new"
 	// jobWait is how often a node responds to a waiting client even without a change, so that a dead node is noticed.
 	jobWait = 20 * time.Second
-	// stepPeriod is how often a handler's progress is sent.
-	stepPeriod = 250 * time.Millisecond
 )
 
 // ErrUnknownJob matches, with [errors.Is], the "invalid_request" error for an ID that was never submitted or whose result has expired.
@@ -209,29 +207,4 @@ func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request
 
 func hasEnded(state *wire.JobState) bool {
 	return state.GetPhase() == "done" || state.GetPhase() == "failed"
-}
-
-// Progress reports a job's progress to waiting clients: a fraction from 0 to 1, and the current step. It does nothing
-// outside a job, and may be called at any rate.
-func (t *Turn) Progress(fraction float64, text string) {
-	if !(fraction >= 0 && fraction <= 1) {
-		panic(fmt.Sprintf("expected a fraction from 0 to 1, got %v", fraction))
-	}
-	if t.tell != nil {
-		t.tell(fraction, text)
-	}
-}
-
-// progress returns a function that sends the steps of one job. It drops steps within stepPeriod of the last one sent.
-func (t *turns) progress(turn uint64) func(float64, string) {
-	var last time.Time
-	return func(fraction float64, text string) {
-		if time.Since(last) < stepPeriod {
-			return
-		}
-		last = time.Now()
-		t.sending.Lock()
-		defer t.sending.Unlock()
-		_ = t.stream.send(&wire.HostBatch{Steps: []*wire.JobStep{{Turn: turn, Fraction: fraction, Text: text}}})
-	}
 }

@@ -23,7 +23,7 @@ type Turn struct {
 	// For the broadcast: whether it is durable, its reply action, and its message ID.
 	keeps              bool
 	answers, messageID string
-	tell               func(float64, string) // reports a job's progress; nil for other calls
+	progress           *progress // nil unless the turn is a job
 	shutdown           <-chan struct{}
 }
 

@@ -236,7 +236,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor
-		next.context.tell = t.progress(next.turn)
+		next.context.progress = &progress{turn: next.turn, answers: &t.answers}
 	}
 	if timeoutMs := at(batch.TimeoutMs, i); timeoutMs != 0 {
 		// Slightly after the caller's deadline, so that the node reports an unknown outcome before the handler can fail
@@ -245,7 +245,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	}
 	t.mutex.Lock()
 	t.taken[next.turn] = next.context
-	if next.context.tell != nil {
+	if next.context.progress != nil {
 		t.jobs[next.turn] = true
 	}
 	t.mutex.Unlock()
@@ -258,7 +258,7 @@ func (t *turns) forget(next *task) {
 	next.context.end()
 	t.mutex.Lock()
 	delete(t.taken, next.turn)
-	if next.context.tell != nil {
+	if next.context.progress != nil {
 		delete(t.jobs, next.turn)
 		t.answers.wake() // a host that is leaving waits for this
 	}

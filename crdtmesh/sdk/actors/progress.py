@@ -35,6 +35,12 @@ class Progress:
             self._is_due = True
             self._loop.call_soon_threadsafe(self._loop.call_later, PERIOD_S, self._send)
 
+    def end(self) -> tuple[float, str] | None:
+        """Ends the reporting, and returns the last step if it has not been sent yet."""
+        is_unsent = self._is_due and not self.is_over
+        self.is_over = True
+        return self._last if is_unsent else None
+
     def _send(self) -> None:
         self._is_due = False
         if not self.is_over:

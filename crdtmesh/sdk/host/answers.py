@@ -45,7 +45,6 @@ class Answers:
         """Queues the answer to a turn."""
         if effects is not None:
             self._effects[turn] = effects
-        self._steps.pop(turn, None)
         self._turns.append(turn)
         self._type_urls.append(type_url)
         self._payloads.append(payload)

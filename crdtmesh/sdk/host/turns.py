@@ -219,7 +219,6 @@ class Turns:
         finally:
             self._running.pop(turn, None)
             if waiting.context.steps is not None:
-                waiting.context.steps.is_over = True
                 self.jobs.discard(turn)
                 self._threaded.discard(turn)
             self._answered()
@@ -366,6 +365,8 @@ class Turns:
         return TurnCalls(self._calls, context, deadline, waits, waiting)
 
     def _answer(self, cell: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
+        if context.steps is not None and (step := context.steps.end()):
+            self.answers.tell(turn, *step)
         try:
             _check_unassigned(cell, context)
             if context.response is not None or isinstance(result, StatusError):
@@ -390,6 +391,8 @@ class Turns:
         context: Context[Any] | None = None,
         action: ActionSpec | None = None,
     ) -> None:
+        if context is not None and context.steps is not None and (step := context.steps.end()):
+            self.answers.tell(turn, *step)
         if cell.state is not None:
             cell.state.roll_back()
         if cell.opaque is not None:

@@ -37,6 +37,8 @@ export interface ActorOptions {
   listens?: Record<string, string>
   /** Actions that get durable messages one at a time, in the order in which each node published them. */
   inOrder?: string[]
+  /** How many jobs of an action this host runs at once, 16 by default: `{ encode: 2 }`. */
+  limits?: Record<string, number>
   /** Retry policies, by action: `{ charge: { attempts: 5, backoff: 1, maxBackoff: 300 } }`. */
   retries?: Record<string, Retry>
   /**
@@ -63,7 +65,7 @@ export function actor<S extends AnyState>(
   handlers: Record<string, Handler<S>>,
   options: ActorOptions = {},
 ): Hosted {
-  const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {} } = options
+  const { timers = {}, crons = {}, listens = {}, schemas = {}, retries = {}, limits = {} } = options
   retryTag(retries)
   for (const action of [
     ...Object.keys(timers),
@@ -71,12 +73,31 @@ export function actor<S extends AnyState>(
     ...Object.values(listens),
     ...Object.keys(schemas),
     ...Object.keys(retries),
+    ...Object.keys(limits),
   ]) {
     if (!Object.hasOwn(handlers, action)) throw new TypeError(`actor ${name} has no action ${JSON.stringify(action)}`)
+  }
+  for (const action of options.inOrder ?? []) {
+    if (!Object.values(listens).includes(action)) {
+      throw new TypeError(
+        `inOrder: expected an action that is in the listens of ${name}, got ${JSON.stringify(action)}`,
+      )
+    }
+  }
+  for (const [action, slots] of Object.entries(limits)) {
+    if (!Number.isInteger(slots) || slots < 1) {
+      throw new RangeError(`limit of ${action}: expected an integer of 1 or more, got ${slots}`)
+    }
   }
   for (const [action, period] of Object.entries(timers)) {
     if (!(period >= 0.001 && period * 1_000 <= PERIOD_MS_MAX)) {
       throw new RangeError(`timer ${action}: expected 0.001 to ${PERIOD_MS_MAX / 1_000} s, got ${period}`)
+    }
+  }
+  for (const [action, [times, zone]] of Object.entries(crons)) {
+    if (zone === 'localtime' || times.includes('TZ=localtime')) {
+      const advice = "the zone 'localtime' can differ between nodes; name a zone such as Europe/Berlin"
+      process.emitWarning(`actor ${name}, action ${action}: ${advice}`, 'crdtmesh')
     }
   }
   return { name, State, handlers, options }

@@ -18,7 +18,6 @@ const ANSWER_SIZE_MAX = 8 * 1024 * 1024
 const BATCH_SIZE_MAX = 1024 * 1024
 const FAILURE_CHARS_MAX = 2_000
 const TRACEBACK_CHARS_MAX = 8_000
-const STEP_PERIOD_MS = 250
 const NOTHING = new Uint8Array()
 
 export class Answers {
@@ -67,15 +66,9 @@ export class Answers {
     )
   }
 
-  /** Returns a function that reports a job's progress. It drops steps within `STEP_PERIOD_MS` of the last one sent. */
-  progress(turn: bigint): (fraction: number, text: string) => void {
-    let last = Number.NEGATIVE_INFINITY
-    return (fraction, text) => {
-      if (performance.now() - last < STEP_PERIOD_MS) return
-      last = performance.now()
-      const step = create(JobStepSchema, { turn, fraction, text: text.toWellFormed() })
-      void this.stream.send(create(HostBatchSchema, { steps: [step] }))
-    }
+  /** Queues a job's progress report. */
+  step(turn: bigint, fraction: number, text: string): void {
+    this.#last(text.length).steps.push(create(JobStepSchema, { turn, fraction, text }))
   }
 
   /** Adds a stack trace to the failure that was queued last. */

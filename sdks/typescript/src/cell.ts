@@ -5,11 +5,15 @@ import { Refused } from './errors.js'
 import type { ActorName } from './handles.js'
 import { Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
+import type { Progress } from './progress.js'
 import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
 import { fromData } from './values.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
+
+/** Ends a traceback whose causes form a cycle. */
+const CAUSES_MAX = 8
 
 export interface Task {
   turn: bigint
@@ -17,7 +21,8 @@ export interface Task {
   typeUrl: string
   payload: Uint8Array
   context: Turn
-  isJob?: boolean
+  /** Set if the turn is a job. */
+  progress?: Progress | undefined
   onEnd(): void
 }
 
@@ -112,6 +117,7 @@ export class Cell {
   }
 
   #answer(task: Task, result: unknown): void {
+    task.progress?.end()
     try {
       const state = this.#state
       const operations = state instanceof Replicated ? state.done : []
@@ -125,13 +131,14 @@ export class Cell {
   }
 
   #fail(task: Task, reason: unknown): void {
+    task.progress?.end()
     if (this.#state instanceof Replicated || this.#state instanceof Opaque) this.#state.rollBack()
     if (reason instanceof Refused) this.answers.fail(task.turn, reason.message, false, reason.refusal)
     else {
       const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
     }
-    if (task.isJob) this.answers.trace(stackOf(reason))
+    if (task.progress) this.answers.trace(stackOf(reason))
   }
 }
 
@@ -145,9 +152,12 @@ function describe(reason: unknown): string {
   }
 }
 
-function stackOf(reason: unknown): string {
+/** Returns the stack of an error and those of its causes: the error of `fetch`, for example, says little by itself. */
+function stackOf(reason: unknown, causes = CAUSES_MAX): string {
   try {
-    return reason instanceof Error && typeof reason.stack === 'string' ? reason.stack : ''
+    if (!(reason instanceof Error) || typeof reason.stack !== 'string') return ''
+    const cause = causes ? stackOf(reason.cause, causes - 1) : ''
+    return cause ? `${reason.stack}\nCaused by: ${cause}` : reason.stack
   } catch {
     return ''
   }

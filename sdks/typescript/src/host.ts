@@ -158,12 +158,13 @@ export class Host {
           seconds: Math.round(period * 1_000), // milliseconds, despite the name in Spawn's protocol
         })),
         // The node activates an actor with metadata at registration, so that its timers run.
-        ...((options.timers || options.crons || options.listens || options.retries) && {
+        ...((options.timers || options.crons || options.listens || options.retries || options.limits) && {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),
             tags: {
               ...(options.inOrder && { 'crdtmesh.in-order': JSON.stringify(options.inOrder) }),
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
+              ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
             },
           },

@@ -104,16 +104,15 @@ async function openShortcut(
 
 /** Messages for a gRPC stream, which takes them one by one. */
 export class Outgoing<T> implements AsyncIterable<T> {
-  #queue: T[] = []
+  #queue: [message: T, onTaken: () => void][] = []
   #isEnded = false
   #wake = () => {}
-  #room = () => {}
 
+  /** Queues a message, and resolves when the stream has taken it. */
   push(message: T): Promise<void> {
-    this.#queue.push(message)
-    this.#wake()
     return new Promise((resolve) => {
-      this.#room = resolve
+      this.#queue.push([message, resolve])
+      this.#wake()
     })
   }
 
@@ -126,8 +125,9 @@ export class Outgoing<T> implements AsyncIterable<T> {
     while (true) {
       const next = this.#queue.shift()
       if (next !== undefined) {
-        yield next
-        this.#room()
+        const [message, onTaken] = next
+        yield message
+        onTaken()
       } else if (this.#isEnded) {
         return
       } else {

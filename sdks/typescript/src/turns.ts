@@ -5,6 +5,7 @@ import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
 import type { ActorName } from './handles.js'
 import { JOB_METADATA } from './jobs.js'
+import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
 import { Turn } from './turn.js'
 import type { HostBatchSchema, TurnBatch } from './wire/crdtmesh/v1/actors_pb.js'
@@ -88,8 +89,8 @@ export class Turns {
       // A job may run for days, so it gets its own cell and does not block the actor.
       if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
       if (isJob) this.#jobs.add(turn)
-      const progress = isJob ? this.answers.progress(turn) : undefined
-      const context = new Turn(cell.actor, extra, progress, this.#shutdown.signal)
+      const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
+      const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal)
       this.#open.set(turn, context)
       cell.add({
         turn,
@@ -97,7 +98,7 @@ export class Turns {
         typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
         payload: batch.payload[index] ?? new Uint8Array(),
         context,
-        isJob,
+        progress,
         onEnd: () => {
           this.#open.delete(turn)
           if (isJob) this.#jobEnded(turn)
