@@ -46,8 +46,9 @@ _IN_FLIGHT: Final = 64
 _READINGS: Final = 90
 _READING_INTERVAL_MIN_S: Final = 5.0
 _SETTLE_S: Final = 10.0
-# Long enough to include the periodic work of a node, such as anti-entropy and the scans of its scheduler.
-_IDLE_S: Final = 60.0
+# The idle time in lengths of a sample: a minute by default, which includes the periodic work of a node, such as
+# anti-entropy and the scans of its scheduler.
+_IDLE_SAMPLES: Final = 30
 _TIMEOUT_S: Final = 120.0
 
 system = System(_SYSTEM)
@@ -115,7 +116,7 @@ def run(_children: Children, options: Options) -> Iterator[Line]:
         with Children(options.scratch_parent) as children:
             nodes = _start(children)
             if case == "waiting_jobs":
-                yield from run_loop(_waiting_jobs(nodes, options.jobs))
+                yield from run_loop(_waiting_jobs(nodes, options.jobs, _IDLE_SAMPLES * options.seconds))
             else:
                 yield from run_loop(_steady(nodes, 60 * options.minutes))
 
@@ -153,7 +154,7 @@ async def _until_gauge(nodes: Sequence[_Node], name: str, expected: int) -> None
         verify((name, expected), (name, value))
 
 
-async def _waiting_jobs(nodes: Sequence[_Node], count: int) -> list[Line]:
+async def _waiting_jobs(nodes: Sequence[_Node], count: int, idle_s: float) -> list[Line]:
     async with _connected(nodes) as clients:
         before = [node.memory_bytes() for node in nodes]
         numbers = iter(range(count))
@@ -166,13 +167,13 @@ async def _waiting_jobs(nodes: Sequence[_Node], count: int) -> list[Line]:
 
         await asyncio.gather(*(submit() for _ in range(_IN_FLIGHT)))
         await _until_gauge(nodes, "crdtmesh_work_waiting", count - NODES)
-        progress(f"growth: measuring the idle nodes for {_SETTLE_S + _IDLE_S:.0f} s")
+        progress(f"growth: measuring the idle nodes for {_SETTLE_S + idle_s:.0f} s")
         await asyncio.sleep(_SETTLE_S)
         used_s = [node.cpu_s() for node in nodes]
-        await asyncio.sleep(_IDLE_S)
+        await asyncio.sleep(idle_s)
         lines = []
         for node, memory, cpu_s in zip(nodes, before, used_s, strict=True):
-            share, per_job = 100 * (node.cpu_s() - cpu_s) / _IDLE_S, (node.memory_bytes() - memory) / count
+            share, per_job = 100 * (node.cpu_s() - cpu_s) / idle_s, (node.memory_bytes() - memory) / count
             lines.append(_line("waiting_jobs", share, f"% of a core at {node.name}, idle with {count:,} jobs"))
             lines.append(_line("waiting_jobs", per_job / 1e3, f"kB of memory per job at {node.name}"))
         await _until_gauge(nodes, "crdtmesh_work_waiting", count - NODES)

@@ -23,11 +23,11 @@ def test_unknown_case_names_the_nearest(capsys: pytest.CaptureFixture[str]) -> N
 
 
 def test_case_of_another_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "no case 'apply' in durable_write" in refusal(["durable_write", "--case", "apply"], capsys)
+    assert "no case 'apply' in spawn_http" in refusal(["spawn_http", "--case", "apply"], capsys)
 
 
 def test_no_pairs_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "--pairs of at least 1 expected, got 0" in refusal(["links", "--pairs", "0"], capsys)
+    assert "--pairs of at least 1 expected, got 0" in refusal(["floors", "--pairs", "0"], capsys)
 
 
 def test_list_names_every_benchmark_and_its_cases(capsys: pytest.CaptureFixture[str]) -> None:
