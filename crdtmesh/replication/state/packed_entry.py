@@ -23,14 +23,14 @@ class PackedEntry:
         unpacked: decodes the row into a temporary entry.
     """
 
-    __slots__ = ("_row", "_unpacked", "is_hidden", "key", "size_bytes", "version")
+    __slots__ = ("_unpacked", "is_hidden", "key", "row", "size_bytes", "version")
 
     def __init__(self, key: EntryKey, row: bytes, unpacked: Callable[[], Entry]) -> None:
         self.key = key
         self.version = 1  # the version that an entry has when it is first unpacked
         self.size_bytes = len(row)
         self.is_hidden = False
-        self._row = row
+        self.row = row
         self._unpacked = unpacked
 
     @property
@@ -40,7 +40,7 @@ class PackedEntry:
 
     def value(self) -> PlainValue:
         """Returns the value as newly allocated plain data."""
-        if self.key.type_name == REGISTER_TYPE and (written := single_write_in(self._row)) is not None:
+        if self.key.type_name == REGISTER_TYPE and (written := single_write_in(self.row)) is not None:
             return plain(values.plain(written[0]))
         return self._unpacked().value()
 

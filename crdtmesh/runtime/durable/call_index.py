@@ -5,14 +5,14 @@ slices, so that the first lookup after a start does not decode every call in one
 """
 
 from collections import Counter
-from collections.abc import Callable, ItemsView, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.durable.jobs.records import job_in
-from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.durable.jobs.records import call_key_of, job_in
+from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.state.durable_calls import CallKind
 
 SLICE: Final = 1_000
@@ -43,6 +43,9 @@ class CallIndex:
         self._calls: dict[EntryKey, Indexed] = {}
         # Interns recent values of `_calls`, which saves memory because many calls have the same target.
         self._shared: dict[Indexed, Indexed] = {}
+        # The calls of jobs by job id, each with its due time. They are in neither `_calls` nor `_by_id`, which halves
+        # their memory. The exceptions are a second call of the same job, and a call with a caller-assigned id.
+        self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
 
@@ -53,21 +56,27 @@ class CallIndex:
 
     def changed(self, key: EntryKey, *, is_stored: bool) -> None:
         """Records that a call was stored or removed."""
+        job = job_in(key) if self._jobs else ""
+        is_job = self._key_of_job(job) == key
         if is_stored:
-            if key not in self._calls:
+            if not is_job and key not in self._calls:
                 self._pending[key] = None
             return
         self._pending.pop(key, None)
-        indexed = self._calls.pop(key, None)
+        indexed = self._jobs.pop(job)[1] if is_job else self._calls.pop(key, None)
         if indexed is None:
             return
         group = _group_of(indexed)
         self._totals[group] -= 1
         if not self._totals[group]:
             del self._totals[group]
-        for name in _ids_of(key, indexed):
+        for name in () if is_job else _ids_of(key, indexed):
             if others := tuple([each for each in self._by_id.pop(name) if each != key]):
                 self._by_id[name] = others
+
+    def _key_of_job(self, job: str) -> EntryKey | None:
+        found = self._jobs.get(job)
+        return None if found is None else call_key_of(job, found[0])
 
     def work_off(self, most: int) -> None:
         """Indexes up to this many of the calls that are not indexed yet."""
@@ -77,25 +86,35 @@ class CallIndex:
                 indexed = Indexed(call.about.kind, call.actor, call.action, call.call_id)
                 if len(self._shared) >= SLICE:
                     self._shared.clear()
-                indexed = self._calls[key] = self._shared.setdefault(indexed, indexed)
-                self._totals[_group_of(indexed)] += 1
-                for name in _ids_of(key, indexed):
-                    self._by_id[name] = (*self._by_id.get(name, ()), key)
+                self._add(key, self._shared.setdefault(indexed, indexed))
+
+    def _add(self, key: EntryKey, indexed: Indexed) -> None:
+        self._totals[_group_of(indexed)] += 1
+        job = job_in(key)
+        if job and job not in self._jobs and not indexed.call_id and call_key_of(job, time_of(key)) == key:
+            self._jobs[job] = time_of(key), indexed
+            return
+        self._calls[key] = indexed
+        for name in _ids_of(key, indexed):
+            self._by_id[name] = (*self._by_id.get(name, ()), key)
 
     def keys(self, name: str) -> tuple[EntryKey, ...]:
         """Returns the keys of the calls whose stored id (`id_of`) or caller-assigned id is `name`."""
         self.work_off(len(self._pending))
-        return self._by_id.get(name, ())
+        keys, of_job = self._by_id.get(name, ()), self._key_of_job(name)
+        return keys if of_job is None else (of_job, *keys)
 
     def named(self, system: str, call_id: str) -> list[EntryKey]:
         """Returns the keys of the calls in an actor system that have this caller-assigned id."""
-        found = [(key, self._calls[key]) for key in self.keys(call_id)]
+        found = [(key, self._calls[key]) for key in self.keys(call_id) if key in self._calls]
         return [key for key, indexed in found if indexed.call_id == call_id and indexed.actor.system == system]
 
-    def items(self) -> ItemsView[EntryKey, Indexed]:
-        """Returns all calls."""
+    def items(self) -> Iterator[tuple[EntryKey, Indexed]]:
+        """Yields all calls."""
         self.work_off(len(self._pending))
-        return self._calls.items()
+        yield from self._calls.items()
+        for job, (at_ms, indexed) in self._jobs.items():
+            yield call_key_of(job, at_ms), indexed
 
     def totals(self) -> Mapping[tuple[CallKind, ActorAddress, str], int]:
         """Returns the number of calls by kind, actor or template, and action."""

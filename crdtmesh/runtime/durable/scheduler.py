@@ -252,7 +252,9 @@ class Scheduler:
             self._queue.remove(key)
             self._dispatcher.closed(key)
             return
-        if job_in(key) and not self.index.has_backlog:
+        if job_in(key):  # `jobs` tracks its due time
+            if self.index.has_backlog:
+                self._arm()
             return
         due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms, has_old_nodes=not self._kernel.records_owners)
         self.schedules.note(due_ms, key)

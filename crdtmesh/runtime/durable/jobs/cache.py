@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 
@@ -57,7 +58,10 @@ class Observed:
     def is_current(self, replica: Replica) -> bool:
         """Whether the entry is certainly unchanged."""
         view = replica.peek(self.key)
-        return view is self.view and (view is None or view.version == self.version)
+        if view is self.view:
+            return view is None or view.version == self.version
+        # A checkpoint packs the entries of jobs, and each read of a packed entry returns a new view of the same row.
+        return isinstance(view, PackedEntry) and isinstance(self.view, PackedEntry) and view.row is self.view.row
 
 
 class CachedRecord:

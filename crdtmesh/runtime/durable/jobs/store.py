@@ -6,6 +6,7 @@ from typing import Any, Final, TypeAlias
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
+from crdtmesh.replication.state.operation_sizes import sized
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.cache import CachedRecord, JobCache, Observed, Record
@@ -184,7 +185,7 @@ class JobStore:
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
-        storing = [Operation("set", (call.value,))]
+        storing = sized([Operation("set", (call.value,))])
         if has_record:
             self._replica.apply(Update(call.key, storing), wall_ms=self._kernel.wall_ms)
             return
@@ -192,7 +193,7 @@ class JobStore:
         if job.label == LEGACY:
             operations.append(records.legacy_target(job))
         is_fresh = self._replica.written(key) is None and self._replica.written(call.key) is None
-        self._replica.apply(Update(key, operations, beside=[(call.key, storing)]), wall_ms=self._kernel.wall_ms)
+        self._replica.apply(Update(key, sized(operations), beside=[(call.key, storing)]), wall_ms=self._kernel.wall_ms)
         if job.is_local and job.is_claimed:
             self.accepted_alone.add(job.id)
         cached = self._written(key, job) if is_fresh else self._read(job.id)
@@ -226,7 +227,7 @@ class JobStore:
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
             beside = [] if call is None else [call.ending]
-            update = Update(key, operations, ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=beside)
+            update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=beside)
             self._apply(job.id, update, job if self.find(job.id) is record else None)
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})

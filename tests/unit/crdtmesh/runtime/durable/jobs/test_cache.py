@@ -2,6 +2,9 @@
 
 import pytest
 
+from crdtmesh.replication.log.checkpoint import entry_records
+from crdtmesh.replication.state.packed_entry import PackedEntry
+from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 
@@ -31,3 +34,21 @@ def test_cached_record_and_call_equal_the_stored_ones_at_every_step(names, is_ne
         step()
         check(cluster)
     assert {outcome} == cluster.outcomes()
+
+
+def test_packed_record_is_decoded_once_and_read_again_when_it_changes():
+    cluster = Cluster("a")
+    cluster.submit("a", delay_ms=1_000)
+    store, job = cluster["a"].runtime.jobs._store, cluster.job("a")
+    for key in (records.key_of("j1"), job.call_key):
+        shard = cluster["a"].replica._systems.find_for(key)
+        entry = shard.entries.find(key[1:])
+        entry.is_dirty = False
+        list(entry_records(shard, entry, 1))  # as a checkpoint does
+        assert isinstance(cluster["a"].replica.peek(key), PackedEntry)
+    assert store.find("j1") is store.find("j1")
+    cluster.run(1_500)
+    assert cluster.job("a").run.is_running
+    check(cluster)
+    cluster.finish("a")
+    assert {b"done"} == cluster.outcomes()

@@ -1,0 +1,35 @@
+"""The index finds, lists and counts the calls of jobs, which it stores without their keys."""
+
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.runtime.durable.call_index import CallIndex
+from crdtmesh.runtime.durable.jobs.records import call_key_of
+from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind
+from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM
+
+FIRST, REPEATED, NAMED = call_key_of("j1", 0), call_key_of("j1", 5_000), call_key_of("j2", 7)
+
+
+def find(key):
+    metadata = {CALL_ID_METADATA: "name"} if key == NAMED else {}
+    return ScheduledCall(key, ECHO, "echo", "", b"", metadata, None, CallDetails(CallKind.JOB))
+
+
+def test_calls_of_jobs_are_found_listed_and_counted_once():
+    index = CallIndex(find, [FIRST, REPEATED, NAMED])
+    assert {FIRST, REPEATED} == set(index.keys("j1"))
+    for key in (FIRST, REPEATED, NAMED):
+        index.changed(key, is_stored=True)
+    assert [FIRST, REPEATED, NAMED] == sorted(key for key, _ in index.items())
+    assert ([NAMED], []) == (index.named(SYSTEM, "name"), index.named(SYSTEM, "j1"))
+    assert [3] == list(index.totals().values())
+
+
+def test_removing_one_call_of_a_job_leaves_its_other_call():
+    for gone, left in ((FIRST, REPEATED), (REPEATED, FIRST)):
+        index = CallIndex(find, [FIRST, REPEATED])
+        index.totals()
+        index.changed(gone, is_stored=False)
+        assert (left,) == index.keys("j1")
+        index.changed(left, is_stored=False)
+        assert ((), [], {}) == (index.keys("j1"), list(index.items()), index.totals())
