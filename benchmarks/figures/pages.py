@@ -33,16 +33,17 @@ class Work(NamedTuple):
 class Measure(NamedTuple):
     """A quantity that both sides of a comparison have, with its fields in a line."""
 
+    title: str
     base_field: str
     subject_field: str
     unit: str
     is_more_better: bool = False
 
 
-RATE: Final = Measure("base_rate", "subject_rate", "/s", is_more_better=True)
-LATENCY: Final = Measure("base_p50_ms", "p50_ms", " ms")
-CPU: Final = Measure("base_cpu_us", "subject_cpu_us", " µs")
-PAUSE: Final = Measure("base_rate", "subject_rate", " ms")
+RATE: Final = Measure("Rate", "base_rate", "subject_rate", "/s", is_more_better=True)
+LATENCY: Final = Measure("Median latency", "base_p50_ms", "p50_ms", " ms")
+CPU: Final = Measure("CPU time", "base_cpu_us", "subject_cpu_us", " µs")
+PAUSE: Final = Measure("Longest pause", "base_rate", "subject_rate", " ms")
 
 COUNTERS: Final = tuple(
     Work(f"{title}, {in_flight} in flight", case, in_flight, "Redis")
@@ -90,7 +91,7 @@ def rendered(text: str, runs: Sequence[Run]) -> str:
         "setup": _setup(runs),
         "counters": _comparisons(runs, COUNTERS),
         "queues": _comparisons(runs, QUEUES),
-        "updates": _comparisons(runs, UPDATES),
+        "updates": _comparisons(runs, UPDATES, (RATE, CPU)),
         "outage": _table(("System", "Longest pause of a client", "Acknowledged increments lost"), _outage(runs)),
         "scale": _table(("Measurement", "Result"), _singles(runs)),
         "headlines": _table(("Measurement", "Peer", "crdtmesh, compiled", "crdtmesh, plain"), _headlines(runs)),
@@ -139,8 +140,7 @@ def _subject(line: Fields, measure: Measure) -> str:
     return f"{number(value)}{measure.unit} (×{ratio:.{2 if ratio < 10 else 0}f})"
 
 
-def _comparisons(runs: Sequence[Run], works: Sequence[Work]) -> str:
-    measures = (RATE, LATENCY, CPU)
+def _comparisons(runs: Sequence[Run], works: Sequence[Work], measures: Sequence[Measure] = (RATE, LATENCY, CPU)) -> str:
     rows = []
     for work in works:
         lines = {cores: _line(runs, work, cores) for cores in (COMPILED, PLAIN)}
@@ -148,7 +148,7 @@ def _comparisons(runs: Sequence[Run], works: Sequence[Work]) -> str:
         for cores, line in lines.items():
             spread = "×{min:.2f} to ×{max:.2f}".format(**line["ratio"]) if line.get("ratio") else ""
             rows.append(["", f"{work.subject}, {cores}", *(_subject(line, each) for each in measures), spread])
-    return _table(("Work", "Side", "Rate", "Median latency", "CPU time", "Rate in single rounds"), rows)
+    return _table(("Work", "Side", *(each.title for each in measures), "Rate in single rounds"), rows)
 
 
 def _outage(runs: Sequence[Run]) -> Iterator[Sequence[str]]:

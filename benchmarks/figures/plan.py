@@ -50,7 +50,8 @@ STEPS: Final = (
     Step("arq", "other_systems", ("arq_jobs", "arq_jobs_replicated"), peers.ARQ),
     Step("messages", "other_systems", ("nats_messages",), peers.NATS),
     Step("ttl", "states", ("ttl",)),
-    Step("sdks", "sdks", ("go", "typescript"), (*peers.GO, *peers.NODE)),
+    # Node.js needs longer samples, because it compiles its client while it runs.
+    Step("sdks", "sdks", ("go", "typescript"), (*peers.GO, *peers.NODE), seconds=1.2),
     Step("convergence", "convergence", ("three",), cores=_ONCE),
     Step("outage", "other_systems", ("redis_outage",), peers.REDIS, _ONCE, pairs=1),
     Step("scale", "scale", ("restart", "restart_memory_bytes", "join"), cores=_ONCE, pairs=1),
