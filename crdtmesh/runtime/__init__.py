@@ -1,4 +1,4 @@
-"""The actor runtime: virtual actors, as in Orleans and Spawn, over replicated state. It is a core, without I/O.
+"""The actor runtime: virtual actors, as in Orleans and Spawn, over replicated state. It does no I/O itself.
 
 Read `runtime.Runtime` first: it takes all inputs. `definition`, `messages` and `errors` hold its types. A call passes
 through these packages:

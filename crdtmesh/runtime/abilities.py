@@ -13,14 +13,17 @@ class Ability(enum.Enum):
     """A feature that a node supports. The value is its name in the node's announcement."""
 
     BALLOTS = "ballots"
-    """The node compares ballots (`crdtmesh.replication.agreement`)."""
+    """The node supports Paxos ballots for opaque states and registers (`crdtmesh.replication.agreement`)."""
     CALLS = "calls"
     """The node understands durable calls that are stored with states (`crdtmesh.runtime.state.durable_calls`)."""
     WORK = "work"
     """The node supports schedules, jobs, durable messages and histories."""
     OWNERSHIP = "ownership"
-    """The node honours the stored owners of queues and jobs (`durable`), and the task ids in states (`task_pins`)."""
+    """The node respects the recorded owners of task queues and jobs, and a state's records of its applied tasks.
+
+    See `durable.ownership` and `turns.task_pins`.
+    """
 
 
 ABILITIES: Final = frozenset(Ability)
-"""The abilities of this version."""
+"""All abilities, since this version supports every one of them."""

@@ -17,7 +17,7 @@ class ActorAddress(NamedTuple):
 
 
 def declared_as(address: ActorAddress) -> ActorAddress:
-    """Returns the address that hosts declare for an actor: the template's for an instance, otherwise its own."""
+    """Returns the address under which hosts declare an actor: its template if it is an instance, else itself."""
     return ActorAddress(address.system, address.parent) if address.parent else address
 
 

@@ -34,7 +34,10 @@ def entry_key(node: str) -> EntryKey:
 
 
 def is_entry_key(key: EntryKey) -> bool:
-    """Whether a key is an announcement's. Node names are printable, unlike all other keys in `_mesh`."""
+    """Whether an entry is a node's announcement.
+
+    An announcement's key is its node's name. All other keys in `_mesh` contain a control character.
+    """
     return key.system == MESH_SYSTEM and key.type_name == ANNOUNCEMENT_TYPE and key.key.isprintable()
 
 
@@ -80,7 +83,7 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
 
 
 class _Entry(NamedTuple):
-    """The announcement of one node."""
+    """The decoded announcement of one node. `start` identifies the run of the node's process that wrote it."""
 
     start: str
     offers: Offers
@@ -89,7 +92,9 @@ class _Entry(NamedTuple):
 
 
 class Announcements:
-    """The announcements of all nodes. Only offers from the current run of a live node are reported.
+    """The latest announcement of each node, which lists the actors that the node offers to run.
+
+    An offer counts only if its node is alive and has not restarted since it wrote the announcement.
 
     Attributes:
         read_only: live nodes whose disk has failed.
@@ -104,7 +109,7 @@ class Announcements:
         self._abilities: Mapping[str, Collection[Ability]] = {}
 
     def set_entry(self, node: str, value: Any) -> None:
-        """Records a node's replicated entry. A malformed entry offers nothing."""
+        """Records a node's announcement, given its replicated value. A malformed value counts as no announcement."""
         entry = _read(value)
         if entry is None:
             self._entries.pop(node, None)
@@ -112,17 +117,17 @@ class Announcements:
             self._entries[node] = entry
 
     def start_of(self, node: str) -> str | None:
-        """Returns the hex start id in a node's entry, even if that run has ended; None if there is no entry."""
+        """Returns the hex id of the process run that wrote a node's announcement; None if the node has none."""
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
     def has_said(self, node: str) -> bool:
-        """Whether a node's entry lists all abilities of this version."""
+        """Whether a node's announcement lists every `Ability` that this version has."""
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES
 
     def without_ballots(self, nodes: Iterable[str]) -> list[str]:
-        """Returns the given nodes that are not known to compare ballots, sorted."""
+        """Returns the given nodes that are not known to support Paxos ballots, sorted."""
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
@@ -166,7 +171,10 @@ class Announcements:
         self._lost = lost
 
     def offers(self) -> dict[str, Offers]:
-        """Returns the offers of the other live nodes, except read-only nodes, where actors cannot store state."""
+        """Returns the actors that each other live node offers.
+
+        Read-only nodes are left out: they cannot store state.
+        """
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
     def ever_offered(self, actor: ActorAddress) -> bool:
@@ -226,7 +234,7 @@ def _read(value: Any) -> _Entry | None:
             )
             for system, name, state_type, actions, kind, state, is_available, channels in value["actors"]
         ]
-        # Nodes of the first version announce no topics.
+        # Announcements from the first release have no "topics" field.
         topics = tuple(Topic(system, name) for system, name in value.get("topics", ()))
     except (KeyError, TypeError, ValueError, AttributeError):
         return None

@@ -38,10 +38,16 @@ STATE_TYPE_PREFIX: Final = "crdtmesh.v1."
 """A `state_type` with this prefix names a CRDT. The rest is the type's name in `crdtmesh.crdts.registry`."""
 
 READ_ACTIONS: Final = frozenset({"get", "Get", "get_state", "getState", "GetState"})
-"""Actions that the node answers itself, with the state. If an actor declares any of them, all five go to its host."""
+"""Built-in read actions: the node replies with the actor's state, without calling the host.
+
+If an actor declares any of these names itself, all five lose their built-in meaning for that actor.
+"""
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-"""The action that folds an actor's oldest events into a base snapshot, so that they can be truncated."""
+"""The action in which a host computes the state as of an old event (a base snapshot).
+
+The events up to that point can then be deleted from the actor's history.
+"""
 
 INIT_ACTIONS: Final = ("init", "Init", "setup", "Setup")
 """The first of these actions that an actor declares is called on each activation, without a payload.
@@ -52,8 +58,9 @@ Only its change to the state is used, and a failure is not reported to any calle
 RESOLVE_ACTION: Final = "resolve"
 """The action that merges concurrent writes of an opaque state.
 
-It is called with each value that lost (a losing sibling), unless that value lost to a higher ballot. The handler sees
-the winning value as its state, and the state that it returns is stored.
+It is called once for each concurrent value that lost, with that value as its argument and the winning value as its
+state. The state that it returns is stored. It is not called for a value that lost to a higher ballot;
+`state.opaque_state.undecided` says why.
 """
 
 OPAQUE_TYPE: Final = "LWWRegister"
@@ -63,20 +70,25 @@ It keeps concurrent values until a write has seen them all, and orders them by t
 """
 
 JOB_CONCURRENCY_DEFAULT: Final = 16
-"""Jobs of one action that a host runs at once. Most machines have fewer cores, but jobs may also wait for I/O."""
+"""How many jobs of one action a host runs at once by default.
+
+This exceeds the cores of most machines, because jobs often wait for I/O.
+"""
 
 DEACTIVATION_TIMEOUT_MS: Final = 10_000
 SNAPSHOT_INTERVAL_MS: Final = 2_000
-"""Spawn's defaults."""
+"""The default idle timeout of an activation and the default time between two revisions. Both are as in Spawn."""
 
-# A name is a key in the replicated state, is sent with every delta, and appears in error messages. 256 bytes hold a URN
-# with one or two UUIDs, and a thousand such names add 256 kB to the announcements.
+# The size limit of a name. Names are keys in the replicated state, are sent with every delta, and appear in error
+# messages, so they must be short. 256 bytes still hold a URN with one or two UUIDs.
 NAME_SIZE_BYTES_MAX: Final = 256
-# Actions of one actor. An SDK declares one per method, so this is far above real use. The names take up to 256 KiB.
+# The most actions that an actor may declare. An SDK declares one per method, so this is far above real use. Their names
+# take at most 256 KiB.
 ACTIONS_MAX: Final = 1_024
-# Subscriptions of one actor. They are limited because they are part of announcements, which every node stores.
+# The most topics that an actor may subscribe to. Subscriptions are replicated to every node, so they need a limit.
 CHANNELS_MAX: Final = 256
-# Timers and schedules of one actor. Each timer takes a heap entry for every instance that has been active.
+# The most timers and cron schedules that an actor may declare. Each timer costs memory for every instance of the actor
+# that has been active.
 TIMERS_MAX: Final = 64
 
 
@@ -114,14 +126,14 @@ class Channel(NamedTuple):
 
 
 class Follow(NamedTuple):
-    """A projection's source: an actor of the same system, or all instances of a template.
+    """A projection's declaration that it consumes the events of a source: an actor, or all instances of a template.
 
     Attributes:
         action: the projection's action that receives the events.
         source: name of the actor or template.
         from_start: the projection also receives the events that are already stored, not only future events.
-        routes: (source's action, projection's action) pairs that replace `action`. If there are any, the events of
-            other source actions are skipped.
+        routes: pairs of (action of the source, action of the projection), used instead of `action`. If there are any,
+            events from source actions that are not listed are skipped.
         since_ms: with `from_start`, events before this time are left out.
         track: the stable name under which the offsets are stored, so that they survive a renaming of the action
             (`durable.projection_tracks`). Empty until the node assigns it.
@@ -135,12 +147,12 @@ class Follow(NamedTuple):
     track: str = ""
 
     def action_for(self, called: str) -> str:
-        """Returns the action that receives the events of a source's action, or an empty string if they are skipped."""
+        """Returns the projection's action for events that the source's action `called` produced; "" to skip them."""
         return dict(self.routes).get(called, "") if self.routes else self.action
 
 
 class Handler(NamedTuple):
-    """Details by which a projection's action is recognized after it has been renamed.
+    """Describes a projection's event handler, so that the node can recognize it after its method is renamed.
 
     Attributes:
         events: the names of the event classes that it takes, sorted; empty if it takes all, or if that is unknown.
@@ -164,13 +176,15 @@ class ActorDefinition:
         actions: names of the actions that can be called.
         deactivation_timeout_ms: idle time after which the activation is dropped; 0 or less means the default.
         initial: the opaque state and tags that an activation starts with if no state is stored.
-        write_level: the level that its writes wait for, unless a call overrides it; None for this node's disk.
+        write_level: the consistency level that its writes wait for, unless a call overrides it. None means a majority
+            for an opaque state, and this node's disk otherwise.
         channels: its subscriptions.
         timers: (action, period in milliseconds).
         crons: (action, times) of its schedules. Each occurrence runs once in the whole mesh.
-        is_eager: it is activated as soon as it is registered, and not only by its first call.
-        is_available: another node serves the opaque state while the owner is unreachable. Both may then write: the
-            later value wins, and the other is counted and saved as a losing sibling.
+        is_eager: it is activated, or for a stateless actor its timers start, at registration instead of at its first
+            call.
+        is_available: another node may serve the opaque state while the actor's owner is unreachable. Both nodes may
+            then write. The later value wins, and the other value is saved as a losing sibling.
         in_order: actions that receive durable messages one at a time, in publishing order.
         revisions_max: earlier opaque states to keep; 0 for none.
         snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
@@ -226,28 +240,28 @@ class ActorDefinition:
 
     @property
     def is_template(self) -> bool:
-        """Whether instances can be spawned from this actor."""
+        """Whether the actor is declared as a template for instances, which Spawn calls an UNNAMED actor."""
         return self.kind is Kind.UNNAMED
 
     @property
     def has_instances(self) -> bool:
-        """Whether the actor is a template or a pool, and so never runs under its own name."""
+        """Whether the definition stands for many actors: the instances of a template, or the members of a pool."""
         return self.kind in {Kind.UNNAMED, Kind.POOLED}
 
     @property
     def keeps_calls(self) -> bool:
-        """Whether a call that changes the state is recorded as an event, if its action emits no events."""
+        """Whether the actor's history records the call itself when a turn changes the state and emits no event."""
         return self.history_ms > 0 and not self.tells_states
 
     @property
     def idle_timeout_ns(self) -> int:
-        """How long an activation without calls stays; Spawn's 0 and less mean the default."""
+        """How long an activation may be idle before it is passivated. As in Spawn, 0 or less means the default."""
         timeout_ms = self.deactivation_timeout_ms
         return (timeout_ms if timeout_ms > 0 else DEACTIVATION_TIMEOUT_MS) * 1_000_000
 
     @property
     def revision_interval_ms(self) -> int:
-        """The minimum time between two revisions. As in Spawn, 0 or less means the default."""
+        """The minimum time between two saved revisions of the state. As in Spawn, 0 or less means the default."""
         return self.snapshot_interval_ms if self.snapshot_interval_ms > 0 else SNAPSHOT_INTERVAL_MS
 
     @property
@@ -256,7 +270,7 @@ class ActorDefinition:
         return self.kind is Kind.TASK and self.state is StateKind.NONE
 
     def handler(self, action: str) -> Handler:
-        """Returns the details of an action that follows events."""
+        """Returns the `Handler` record of a projection's action, or an empty record if none was declared."""
         return next((each for each in self.handlers if each.action == action), Handler(action))
 
     def retry_policy(self, action: str) -> RetryPolicy | None:
@@ -314,7 +328,7 @@ def check_definitions(definitions: Iterable[ActorDefinition]) -> None:
 
 
 def check_name(label: str, name: str, size_bytes_max: int = NAME_SIZE_BYTES_MAX) -> None:
-    """Checks that a name is printable and has a valid length. `label` says in the error what is named.
+    """Checks that a name is printable and has a valid length. `label`, such as "actor", starts the error message.
 
     Raises:
         RegistrationRefused: the name is invalid.

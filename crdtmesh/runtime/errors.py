@@ -1,4 +1,4 @@
-"""Error codes of calls: a closed set, each with its outcomes (`not_applied`, `unknown` or both).
+"""The error codes of failed calls, and the exceptions with which the runtime rejects commands.
 
 RuntimeRefusal               a command was rejected, and nothing was changed
     ├── RegistrationRefused      a definition is unsupported or has an invalid name

@@ -7,7 +7,7 @@ from crdtmesh.runtime.messages import CallFailure, HostId
 
 
 class OffersChanged(NamedTuple):
-    """This node's offers or topics have changed, so the driver must announce them again."""
+    """The actors that this node hosts, or its clients' topics, have changed. The driver must announce them again."""
 
 
 class PeerRejected(NamedTuple):
@@ -18,7 +18,7 @@ class PeerRejected(NamedTuple):
 
 
 class StateConflict(NamedTuple):
-    """Two nodes wrote an opaque state concurrently. The losing siblings were saved.
+    """Two nodes wrote an opaque state concurrently. One value won, and the others (losing siblings) were saved.
 
     Attributes:
         actor: the actor that owns the state.
@@ -42,7 +42,9 @@ class DefinitionsConflict(NamedTuple):
 
 
 class TurnAbandoned(NamedTuple):
-    """A turn was still running long after its deadline. Its activation was ended, and the actor starts again.
+    """A turn was still running long after its deadline, so its activation was ended.
+
+    The next call activates the actor again.
 
     Attributes:
         actor: the actor whose turn hung.

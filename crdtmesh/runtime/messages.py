@@ -22,10 +22,10 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import Workflow
 
 HostId = NewType("HostId", int)
-"""One open `ActorHost.Connect` stream; numbered by the edge, never used again."""
+"""Identifies a host's `ActorHost.Connect` stream. The API server assigns the numbers, and never reuses one."""
 
 CallerId = NewType("CallerId", int)
-"""One open `InvokeStream`, or one unary call; numbered by the edge, never used again."""
+"""Identifies a client's `InvokeStream` or unary call. The API server assigns the numbers, and never reuses one."""
 
 LOCAL_CALLER: Final = "local"
 """The caller name of a client without an identity. Such a client is always on the node's own machine."""
@@ -50,7 +50,7 @@ STATE_VALUE: Final = "type.googleapis.com/crdtmesh.v1.Value"
 STATE_CHANGED: Final = "changed"
 STATE_UNCHANGED: Final = "unchanged"
 STATE_REPEATED: Final = "repeated"
-"""Used instead of a type URL in replies to `Runtime.update`.
+"""The outcomes of `Runtime.update`. Its reply carries one of these strings in place of a type URL.
 
 `STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
 to a retried call whose original result was too large to store.
@@ -61,30 +61,42 @@ STOP: Final = "\x1fstop"
 MESSAGE: Final = "\x1fmessage"
 CONFLICT: Final = "\x1fconflict"
 RESTORE: Final = "\x1frestore"
-"""Restores a revision of an actor. It is routed like a call, and its payload is the revision number in decimal."""
+"""The action name of a request to restore an earlier revision of an actor's state.
+
+The request is routed like a call, and its payload is the revision number in decimal.
+"""
 
 CALLS: Final = "\x1fcalls"
-"""Asks a node for those details of its durable calls that are not replicated."""
+"""The command that asks a node for what only it knows about durable work, such as its running attempts.
+
+With a payload it makes other requests about durable work; see `durable.call_commands`.
+"""
 
 CONFIRM: Final = "\x1fconfirm"
-"""Asks an actor's owner to confirm the opaque state under the activation's ballot. The reply is the state's value."""
+"""The command that asks an actor's owner to have a majority confirm the actor's opaque state.
+
+The owner uses the ballot of its activation, so the activation is not preempted. The reply is the state's value.
+"""
 
 SUBSCRIBED: Final = "\x1fsubscribed"
-"""Asks a node to reply when it has an actor's subscription on disk. The type URL holds the topic."""
+"""The command that asks a node to reply once it has stored an actor's subscription on disk.
+
+The topic is sent in the type URL field.
+"""
 
 COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
 """Commands between nodes (`node_commands`). The names are not printable, so they cannot collide with actions."""
 
 
 class TaskGuard(NamedTuple):
-    """Lets an opaque state apply a durable call or message (a *task*) exactly once.
+    """Accompanies a durable call or message (a *task*), so that the target's opaque state applies it exactly once.
 
     A guard is never sent to another node. See `turns.task_pins`.
 
     Attributes:
         pin: a hash of the task's key. It is stored in the state to record that the task was applied.
-        is_open: whether the task is still stored at this node.
-        is_only_task: whether its actor has no other task that is due.
+        is_open: returns whether the task is still stored at this node, that is, neither completed nor cancelled.
+        is_only_task: returns whether the target actor has no other task that is due.
     """
 
     pin: bytes
@@ -93,7 +105,7 @@ class TaskGuard(NamedTuple):
 
 
 class CallExtra(NamedTuple):
-    """The fields that few calls carry.
+    """The optional fields of a call. They are separate from `Call` because most calls have none of them.
 
     Attributes:
         metadata: passed on to the host.
@@ -102,7 +114,7 @@ class CallExtra(NamedTuple):
         scheduled_ms: the due time in Unix milliseconds; 0 for now. The reply to a delayed call only confirms that it is
             stored.
         by: the client that requested the durable call; empty if an actor did.
-        is_kept: the caller retries the call if the host is lost.
+        is_kept: the call is an attempt of a stored task, so it is retried if the host is lost.
         guard: set if the call is a durable task for an opaque state.
     """
 
@@ -132,7 +144,11 @@ class Call(NamedTuple):
 
 
 class CallFailure(NamedTuple):
-    """The failure of a call. The edge fills in `refusal`; see `refusals`."""
+    """The failure of a call.
+
+    `refusal` is the machine-readable reason, as JSON, if the action refused deliberately. Within the runtime it is
+    still appended to `message`; see `refusals`.
+    """
 
     id: int
     code: ErrorCode
@@ -142,7 +158,7 @@ class CallFailure(NamedTuple):
 
 
 class TurnEffects(NamedTuple):
-    """The effects of a turn that did more than apply CRDT operations.
+    """A turn's result if it has more than CRDT operations: a new opaque state, further calls, or history events.
 
     Attributes:
         operations: the turn's operations on a replicated state.
@@ -281,7 +297,10 @@ class ChannelMessage(NamedTuple):
 
 
 class ToPeer(NamedTuple):
-    """A message for a peer's INVOKE channel. If the link refuses it, pass it to `Runtime.peer_refused`."""
+    """An encoded batch of calls or replies for a peer.
+
+    If the link cannot take it, pass it to `Runtime.peer_refused`.
+    """
 
     peer: str
     payload: bytes
@@ -289,7 +308,10 @@ class ToPeer(NamedTuple):
 
 
 class Outgoing(NamedTuple):
-    """The result of `Runtime.take_outgoing`. The receiver owns the columns."""
+    """The pending output for hosts, callers, peers and subscribers, as `Runtime.take_outgoing` returns it.
+
+    The runtime keeps no reference to these batches, so the receiver may change them.
+    """
 
     hosts: list[tuple[HostId, TurnColumns]]
     callers: list[tuple[CallerId, ReplyColumns]]
@@ -299,7 +321,7 @@ class Outgoing(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActorOffer:
-    """A node's offer of an actor that it has a host for.
+    """An *offer*: a node's announcement that one of its connected hosts can run an actor.
 
     Attributes:
         address: the actor; instances of a template are not listed.

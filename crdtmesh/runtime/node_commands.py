@@ -40,7 +40,8 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.replies import Replies
 
-# The limit on a conflict description from another node. Real descriptions are far shorter.
+# The longest text that is accepted when another node reports conflicting actor definitions. Real reports are far
+# shorter.
 CONFLICT_CHARS_MAX: Final = 1_000
 
 
@@ -148,7 +149,10 @@ class Commands:
         self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=finished)
 
     def _confirm_here(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """Confirms an opaque state for a reader on another node, after the calls in the actor's mailbox."""
+        """Has a majority confirm an actor's opaque state, because a reader on another node has asked for that.
+
+        The request is queued as an empty update, after the calls that are already in the actor's mailbox.
+        """
         update = Update(EntryKey(actor.system, state_key(actor), OPAQUE_TYPE), ())
         turn.kind, turn.update = TurnKind.UPDATE, update
         self._router.place_update(turn, update, now_ns=now_ns)
@@ -161,7 +165,7 @@ class Commands:
         self._replies.reply(turn, "", b"")
 
     def report_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
-        """Reports a rejected, conflicting definition to the nodes that already offer the actor."""
+        """Notifies the nodes that already offer an actor that a host here tried to declare the actor differently."""
         for node in conflict.nodes:
             if node in self._routes.reachable:
                 message = f"{conflict} (tried at another node)".encode()

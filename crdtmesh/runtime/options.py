@@ -3,8 +3,9 @@
 from dataclasses import dataclass, fields
 from typing import Final
 
-# Definitions are kept after their host has left, so that a call can fail with `no_host` instead of `unknown_actor`.
-# Each takes about 1 kB, so they take at most 100 MB. Above the limit, definitions without a host are dropped first.
+# The most actor definitions that a node stores. Each takes about 1 kB, so 100 MB in all. A definition is kept after its
+# host has left, so that a call can fail with `no_host` instead of `unknown_actor`. At the limit, these definitions are
+# dropped first.
 DEFINITIONS_MAX: Final = 100_000
 
 
@@ -54,7 +55,7 @@ class RuntimeOptions:
     type_rules: tuple[tuple[str, str], ...] = ()
 
     def __post_init__(self) -> None:
-        """Refuses values that contradict each other."""
+        """Raises ValueError if a limit is below 1, or if the default timeout exceeds the maximum."""
         for item in fields(self):
             if item.name not in {"awaits_host", "type_rules"} and getattr(self, item.name) < 1:
                 raise ValueError(f"{item.name}={getattr(self, item.name)}: at least 1 expected")

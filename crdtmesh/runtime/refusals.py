@@ -16,14 +16,15 @@ HANDLER_MESSAGE_CHARS_MAX: Final = 2_000
 """The longest error message of a handler. Longer messages, such as stack traces, are truncated."""
 
 REFUSAL_CHARS_MAX: Final = 1_024
-"""The longest refusal, as ASCII JSON. It is also sent in gRPC trailers, which clients limit to 8 KiB in all."""
+"""The size limit of a refusal's JSON. It must fit into gRPC trailers, which clients limit to 8 KiB in all."""
 
-# Appended to the message of a failure that must not be retried. Callers never see this marker.
+# The suffix that marks an error message as final, so that the task is not retried. It is removed before a caller sees
+# the message.
 _FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
-"""The refusal for an update that spends more than a bounded counter's local rights."""
+"""The refusal for an update that would take more from a bounded counter than this node's share (its *rights*)."""
 
 
 def with_refusal(message: str, refusal: str) -> str:
@@ -39,7 +40,7 @@ def as_final(message: str) -> str:
 
 
 def is_final(failure: CallFailure) -> bool:
-    """Whether `as_final` has marked a failure."""
+    """Whether a failure must not be retried, because its message has the marker that `as_final` appends."""
     return failure.message.endswith(_FINAL)
 
 
@@ -51,7 +52,7 @@ def told(failure: CallFailure) -> CallFailure:
     reason = _reason(refusal) if separator else ""
     if not reason:
         return failure
-    # A handler that exceeds a bounded counter's rights gets the same code as a direct update that does.
+    # Overspending a bounded counter gives `invalid_operation` for a direct update, so a handler gets that code too.
     code = ErrorCode.INVALID_OPERATION if reason == _NO_RIGHTS else failure.code
     return failure._replace(code=code, message=message, refusal=refusal)
 

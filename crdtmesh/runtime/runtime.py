@@ -162,7 +162,7 @@ class Runtime:
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
         self._kernel.lease.hold(is_held=True)
         self._retire_replaced()
-        if keeps_state and not is_reader:  # HTTP hosts keep no state, and may be known from an earlier run
+        if keeps_state and not is_reader:  # an HTTP host (no cached state) is never the host that this node starts
             self._router.awaits_host = False
         self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
@@ -190,7 +190,7 @@ class Runtime:
             self.publishing.host_answered(record, answers, failures)
 
     def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """Returns a result's state update if it is large enough to compute in a worker thread; otherwise None."""
+        """Returns the state update in a host's result if it is large enough for a worker thread; otherwise None."""
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
@@ -313,7 +313,7 @@ class Runtime:
         return self._messages.lags()
 
     def backlogs(self) -> list[Lag]:
-        """Returns the lags of the consumer groups that have no host on any live node."""
+        """Returns the number of waiting messages for each subscriber that has no host on any live node."""
         return [lag for lag in self._messages.lags() if not self._messages.has_host(lag.actor)]
 
     def projection_lags(self) -> list[Lag]:
@@ -401,7 +401,7 @@ class Runtime:
         topics: Mapping[str, Sequence[Topic]] = MappingProxyType({}),
         read_only: Collection[str] = (),
     ) -> None:
-        """Replaces the offers and topics of the *other* live nodes, and the list of nodes whose disk has failed."""
+        """Replaces what this node knows of the other live nodes: their actors, topics and failed disks."""
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
@@ -433,14 +433,15 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
-            if key.type_name != OPAQUE_TYPE:  # registers in `_mesh` have activations, which must see other writes
+            # A register in `_mesh` may have an activation, which must learn of this write below.
+            if key.type_name != OPAQUE_TYPE:
                 return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
             activation.account(touched, version)
         self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
         if not is_of_mesh and (
             is_companion or key.type_name == OPAQUE_TYPE
-        ):  # projections and reproposals concern only opaque states
+        ):  # projections and reproposals need only opaque states and their hidden entries
             self._scheduler.followed_changed(key)
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
 
@@ -497,7 +498,10 @@ class Runtime:
         return self._lifecycle.put_out_early
 
     def relieve(self) -> int:
-        """Evicts up to a tenth of the actors, longest idle first. Returns how many were evicted."""
+        """Frees memory by evicting up to a tenth of the active actors, if they are idle.
+
+        Returns how many were evicted.
+        """
         return self._lifecycle.relieve(now_ns=self._kernel.now_ns)
 
     def _loaded(self, ticket: Hashable, problem: tuple[ErrorCode, str] | None, ballot: Ballot | None = None) -> None:
@@ -507,19 +511,25 @@ class Runtime:
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)
 
     def use_ballots(self, *, has_ballots: bool) -> None:
-        """Sets whether all voters compare ballots. If so, activations get a ballot from a majority before they run."""
+        """Sets whether all voters support Paxos ballots.
+
+        If so, an actor with an opaque state gets one before it runs.
+        """
         own_work = self._turns.own_work
         if own_work.has_ballots is not has_ballots:
             own_work.has_ballots = has_ballots
             self._lifecycle.ask_again()
 
     def give_way(self) -> None:
-        """Prepares this node to join another mesh: fails in-doubt writes, and makes activations reload their state."""
+        """Prepares this node to leave its single-node mesh and join another mesh, which may have other states.
+
+        Writes that no majority has confirmed fail with an unknown outcome, and activations reload their state.
+        """
         self._in_doubt_writes.fail_all()
         self._lifecycle.ask_again()
 
     def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
-        """Sets which durable features all nodes support. Older nodes would drop their data.
+        """Enables the durable features that all nodes support. An older node would drop the data of the others.
 
         Args:
             are_kept: all nodes support durable calls.
@@ -532,25 +542,28 @@ class Runtime:
             self._scheduler.owners_changed()
 
     def record_owners(self, *, is_enabled: bool) -> None:
-        """Sets whether the owners of queues and jobs are stored, which needs `Ability.OWNERSHIP` on all nodes."""
+        """Sets whether the owners of task queues and jobs are stored. That needs `Ability.OWNERSHIP` on all nodes."""
         if self._kernel.records_owners is not is_enabled:
             self._kernel.records_owners = is_enabled
             self._scheduler.owners_changed()
             self.jobs.owners_changed()
 
     def remember_runs(self, replica_ids: Iterable[bytes]) -> None:
-        """Records this node's earlier replica ids. It may run the tasks written under them without a majority."""
+        """Records the replica ids under which this node wrote before it restarted.
+
+        Tasks that were written under these ids count as submitted here, so the node may run them without a majority.
+        """
         self._kernel.earlier_runs.update(replica_ids)
 
     def name_callers(self, name_of: Callable[[Cause], str]) -> None:
-        """Sets the function that names the caller in history events, including events written on other nodes."""
+        """Sets the function that returns a caller's display name, for history events and for calls sent to peers."""
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
 
     def await_rights(self, counters: Iterable[EntryKey]) -> None:
-        """Sets the bounded counters whose rights this node held before a restart and has not reclaimed yet.
+        """Sets the bounded counters of which this node held a share (*rights*) before it restarted.
 
-        Updates that need these rights wait, and so do calls to the actors that own these counters. Pass an empty
-        collection to end the wait.
+        Until the node has reclaimed these rights, updates that need them wait, and so do calls to the actors whose
+        state is such a counter. Pass an empty collection to end the wait.
         """
         self._kernel.awaited_rights = frozenset(counters)
         self._router.hurry(now_ns=self._kernel.now_ns)
@@ -576,7 +589,10 @@ class Runtime:
     # --- verbs
 
     def seal(self) -> None:
-        """Requests a commit barrier that covers everything that the finished turns could have seen."""
+        """Asks the replica to commit all writes that the finished turns could have seen.
+
+        Their replies wait for that.
+        """
         self._run_requested_work()
         self._replies.seal()
 
@@ -590,8 +606,8 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
-        # A call that the scheduler or the jobs have just started may have ended at once. Without this second run,
-        # `take_outgoing` would drop its reply.
+        # Run the workflows again, because a call that the scheduler or the jobs have just started may have ended at
+        # once. `take_outgoing` would otherwise drop the reply to that call.
         self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
@@ -615,7 +631,7 @@ class Runtime:
         return None if due_ns == NEVER_NS else due_ns
 
     def take_outgoing(self) -> Outgoing:
-        """Returns and clears the pending output. The receiver owns the columns."""
+        """Returns and clears the pending output for hosts, callers, peers and subscribers."""
         self._run_requested_work()
         hosts = self._turns.take()
         peers = self._routes.take_calls(self._kernel.now_ns)

@@ -35,7 +35,7 @@ from gossip.timers import Timers
 
 
 class TimedTasks:
-    """Runs each timed task when it is due, and re-arms its timer.
+    """Runs the runtime's background work, such as retries and passivation, when its timer fires.
 
     Args:
         timers: the deadlines, which the components also set themselves.
@@ -49,7 +49,7 @@ class TimedTasks:
         self._parts = parts
 
     def work_off(self, now_ns: int) -> None:
-        """Runs all tasks that are due. A task with work left over continues in the next loop iteration."""
+        """Runs each `TimedTask` that is due, and re-arms its timer. Leftover work waits for the next loop iteration."""
         while (due := self._timers.pop_due(now_ns)) is not None:
             work, following = self._parts[due[0]]
             work(now_ns=now_ns)
@@ -58,7 +58,7 @@ class TimedTasks:
 
 
 class Parts:
-    """The parts of a `Runtime`."""
+    """Constructs all components of a `Runtime`, and registers the callbacks between them."""
 
     def __init__(self, kernel: Kernel, encode_state: StateEncoder) -> None:
         self.kernel = kernel

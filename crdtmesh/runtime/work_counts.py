@@ -9,7 +9,7 @@ from crdtmesh.runtime.address import ActorAddress
 
 
 class WorkCount(NamedTuple):
-    """The durable work of one kind for one action. Rows with the same kind, actor and action add up.
+    """Counts the durable calls, jobs or messages of one action. Several rows for the same action must be summed.
 
     Attributes:
         kind: "call", "job" or "message".

@@ -55,16 +55,19 @@ class Broadcast(NamedTuple):
 
 
 class RouteKind(enum.Enum):
-    """The payload that the next actor gets."""
+    """Says which payload a turn passes on when it hands its call over to another actor."""
 
     PIPE = enum.auto()
-    """This actor's result."""
+    """The next actor gets this actor's result as its argument."""
     FORWARD = enum.auto()
-    """The payload that this actor was called with."""
+    """The next actor gets the argument that this actor was called with."""
 
 
 class Route(NamedTuple):
-    """A pipe or forward: `actor` is called next, and replies to the caller. `templates` is as in `Invocation`."""
+    """A turn's request to hand its call over to another actor, which then replies to the original caller.
+
+    `templates` is as in `Invocation`.
+    """
 
     kind: RouteKind
     actor: str
@@ -73,7 +76,10 @@ class Route(NamedTuple):
 
 
 class Workflow(NamedTuple):
-    """Everything that a turn requests. A turn that requests nothing has None instead of a workflow."""
+    """The further calls that a turn requests: side effects, a broadcast, and a pipe or forward.
+
+    A turn that requests none of these has None instead of a workflow.
+    """
 
     effects: Sequence[Invocation]
     broadcast: Broadcast | None

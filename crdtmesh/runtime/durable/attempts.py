@@ -32,7 +32,7 @@ def culprit_among(are_suspects: Sequence[bool]) -> int | None:
 
 
 class Failures:
-    """What went wrong with one task so far.
+    """The failure record of one durable call or message (a *task*), kept in memory by the node that runs it.
 
     Attributes:
         attempts: how many executions count toward the retry policy.
@@ -53,7 +53,7 @@ class Failures:
 
 
 class Attempts:
-    """The `Failures` of the open tasks that have failed at this node."""
+    """The failure records and retry times of the tasks that have failed at this node and are still stored."""
 
     def __init__(self) -> None:
         self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
@@ -71,7 +71,7 @@ class Attempts:
         return self._failures.get(key)
 
     def of(self, partition: Partition, task: ScheduledCall) -> Failures:
-        """Returns the failures of a task, and starts to record them if there were none."""
+        """Returns the failure record of a task, creating an empty record if it has none."""
         failures = self._failures.get(task.key)
         if failures is None:
             failures = self._failures[task.key] = Failures(partition, task)
@@ -79,7 +79,7 @@ class Attempts:
         return failures
 
     def has_any(self, actor: ActorAddress) -> bool:
-        """Whether a task of this actor has failed and is still open."""
+        """Whether any task for this actor has failed at this node and is still waiting for or running a retry."""
         return actor in self._by_actor
 
     def forget(self, key: EntryKey) -> None:
@@ -91,12 +91,12 @@ class Attempts:
                 del self._by_actor[failures.task.actor]
 
     def is_suspect(self, key: EntryKey) -> bool:
-        """Whether a task is suspected of crashing its hosts."""
+        """Whether a task may be crashing its hosts, because it was in flight when `SUSPECT_LOSSES` hosts died."""
         failures = self._failures.get(key)
         return failures is not None and failures.losses >= SUSPECT_LOSSES
 
     def culprit(self, lost: Sequence[EntryKey]) -> EntryKey | None:
-        """Returns the task in flight that is charged with a host's death, or None if that is unclear."""
+        """Given the tasks that were in flight when a host died, returns the task to blame; None if that is unclear."""
         position = culprit_among([self.is_suspect(key) for key in lost])
         return None if position is None else lost[position]
 
@@ -106,7 +106,10 @@ class Attempts:
         heappush(self._pauses, (until_ns, failures.task.key))
 
     def hurry(self, now_ns: int) -> None:
-        """Ends the pauses that followed transient failures. Complexity: O(failed tasks)."""
+        """Makes tasks due now if their last failure was transient, such as a missing host.
+
+        Complexity: O(failed tasks).
+        """
         for failures in self._failures.values():
             if failures.is_transient and failures.retry_ns:
                 failures.retry_ns = now_ns
@@ -125,7 +128,10 @@ class Attempts:
         return found
 
     def next_ns(self) -> int | None:
-        """Returns when the next pause ends; may be early."""
+        """Returns when the next retry is due, or None.
+
+        The time may be too early, because outdated items stay in the heap.
+        """
         return self._pauses[0][0] if self._pauses else None
 
     def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:

@@ -44,8 +44,8 @@ from crdtmesh.runtime.work_counts import WorkCount
 # The timeout of a request to a peer. A peer that does not respond in time is left out of the list.
 PEER_TIMEOUT_MS: Final = 2_000
 
-# Prefixes of requests to other nodes. An older node takes such a request for an unknown projection's id, and only
-# returns its usual report.
+# The payload prefixes that select what a `CALLS` command asks another node to do. An older node does not know them: it
+# reads the payload as the id of a stuck projection, finds none, and returns its usual list of calls.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -73,7 +73,8 @@ class CallCommands:
         self._routes = routes
         self._router = router
         self._replies = replies
-        # Ends the open job with this id and replies to the turn; returns False if there is no such job.
+        # A callback that `wiring` sets. It drops the unfinished job with the given id and replies to the turn, or
+        # returns False if there is no such job.
         self.drop_job: Callable[[Turn, str], bool] = lambda turn, name: False
 
     def counts(self) -> Iterable[WorkCount]:
@@ -103,7 +104,11 @@ class CallCommands:
         received(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Handles a peer's request to list, withhold or remove calls, to skip or retry an event, or to check a link."""
+        """Handles a peer's `CALLS` command, whose payload selects the request.
+
+        The peer may ask this node to list its calls, to hold back or remove calls that are being cancelled, to skip or
+        retry a projection's failing event, or to report whether it has a link to a third node.
+        """
         request = turn.call[4].decode(errors="replace")
         if request.startswith(witnesses.REQUEST):
             is_linked = request.removeprefix(witnesses.REQUEST) in self._routes.reachable
@@ -115,7 +120,7 @@ class CallCommands:
             found = LocalCallReport([*self._withhold(system, name, expected.split())], {})
         elif request.startswith(_REMOVE):
             found = LocalCallReport([], {})
-            with suppress(ReplicationError):  # the other nodes remove it
+            with suppress(ReplicationError):  # this node is read-only, so the other nodes remove the calls
                 self._remove(request.removeprefix(_REMOVE).split())
         elif request.startswith(_SKIP):
             found = LocalCallReport([*self._skip(request.removeprefix(_SKIP))], {})
@@ -127,7 +132,8 @@ class CallCommands:
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
         """Retries a dead letter or a stuck projection event. The reply is STATE_UNCHANGED if the id is unknown.
 
-        Only a projection's owner knows that it is stuck, so the other nodes are asked too.
+        If the id is not a dead letter's, the request goes to all linked nodes, because only the node that runs a
+        projection knows that it is stuck.
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
@@ -176,7 +182,7 @@ class CallCommands:
             self._change(turn, partial(scheduler.projections.gaps.drop, projection, name))
         elif self._skip(name):
             self._replies.hold(turn, STATE_CHANGED, b"")
-        else:  # only the owner of a projection knows that an event fails
+        else:  # it may be a failing event, which only the node that runs its projection knows
             turn.phase = TurnPhase.HELD
             self._ask_all(_SKIP + name, lambda rows, _: self._skipped(turn, name, rows))
 
@@ -186,7 +192,8 @@ class CallCommands:
         return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
 
     def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
-        # Only a RUNNING row confirms the skip. An older node skips nothing, and lists its stuck events as WAITING.
+        # A node confirms the skip with a row in phase RUNNING. An older node does not understand the request, and may
+        # list the same event as WAITING, which must not count.
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
@@ -215,7 +222,8 @@ class CallCommands:
     ) -> None:
         """Asks all linked nodes not to start the calls with this id, then passes their rows to `done`.
 
-        If a node has not received one of the calls yet, all nodes are asked once more with the stored ids (`expected`).
+        A node that has not received one of the calls yet cannot find it by the caller's id, and might start it on
+        arrival. In that case all nodes are asked once more, with the calls' stored ids (`expected`).
         """
         own = self._withhold(system, name, expected)
 
@@ -237,7 +245,7 @@ class CallCommands:
         ]
 
     def _cancel(self, turn: Turn, rows: Sequence[ListedCall], forbids: Callable[[ActorAddress, str], str]) -> None:
-        """Removes the calls that some node stores and no node has started."""
+        """Completes a cancellation: given all nodes' reports in `rows`, removes the calls that no node has started."""
         started = {row.id for row in rows if row.phase == RUNNING}
         waiting = {row.id: row for row in rows if row.id not in started and row.kind == CallKind.CALL}
         reasons = [forbids(ActorAddress(row.system, row.actor, row.parent), row.action) for row in waiting.values()]
@@ -247,7 +255,7 @@ class CallCommands:
         change = (lambda wall_ms: self._remove(waiting)) if waiting else None
         if all(self._scheduler.index.keys(name) for name in waiting):
             self._change(turn, change)
-        else:  # the call has not reached this node yet
+        else:  # this node lacks a call, so the nodes that have it must remove it
             self._ask_all(_REMOVE + " ".join(waiting), lambda rows, peers: self._change(turn, change))
 
     def _remove(self, names: Iterable[str]) -> None:

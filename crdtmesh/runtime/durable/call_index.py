@@ -21,7 +21,7 @@ _ID_BYTES: Final = 6
 
 
 class Indexed(NamedTuple):
-    """What the index knows of one call."""
+    """The fields of a stored call that the index keeps in memory. `call_id` is the caller-assigned id, if any."""
 
     kind: CallKind
     actor: ActorAddress
@@ -30,7 +30,7 @@ class Indexed(NamedTuple):
 
 
 class CallIndex:
-    """The calls of one store.
+    """Finds stored calls by id, and counts them by target. Pending calls and dead letters each have an index.
 
     Args:
         find: decodes the call under a key; None if there is none.
@@ -51,7 +51,7 @@ class CallIndex:
 
     @property
     def has_backlog(self) -> bool:
-        """Whether a lookup would decode more than `SLICE` calls."""
+        """Whether more than `SLICE` calls are not indexed yet, so that the next lookup would be slow."""
         return len(self._pending) > SLICE
 
     def changed(self, key: EntryKey, *, is_stored: bool) -> None:
@@ -110,7 +110,7 @@ class CallIndex:
         return [key for key, indexed in found if indexed.call_id == call_id and indexed.actor.system == system]
 
     def items(self) -> Iterator[tuple[EntryKey, Indexed]]:
-        """Yields all calls."""
+        """Yields (key, indexed fields) for every stored call."""
         self.work_off(len(self._pending))
         yield from self._calls.items()
         for job, (at_ms, indexed) in self._jobs.items():
@@ -123,7 +123,10 @@ class CallIndex:
 
 
 def id_of(key: EntryKey) -> str:
-    """Returns a task's stored id: the job id, or else a 12-digit hash of its key. It is the same on every node."""
+    """Returns the id by which operators and other nodes refer to a task: its job id, or else a hash of its key.
+
+    This *stored id* is the same on every node, and is distinct from an id that the caller has assigned.
+    """
     return job_in(key) or hashed_id(*key)
 
 

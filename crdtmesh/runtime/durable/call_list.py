@@ -36,20 +36,24 @@ WAITING: Final = "waiting"
 RUNNING: Final = "running"
 GIVEN_UP: Final = "given up"
 
-# The most rows, and the most attempts, that one node reports to another. This is a few hundred kilobytes.
+# When a peer builds a list of calls, this node reports at most this many rows and this many attempts to it. That is a
+# few hundred kilobytes.
 REPORTED_ROWS_MAX: Final = 1_000
 
-# For a larger argument, only its size is listed.
+# The largest call argument that a list includes. For a larger argument, the list shows only its size.
 ARGUMENT_BYTES_MAX: Final = 1_024
 
 # The size limit of a list. The list is sent as one value, and a value is limited to 3 MiB.
 LISTED_BYTES_MAX: Final = 2 << 20
 
-# The size of a row without its strings and its argument.
+# The estimated encoded size of a row, not counting its strings and its argument.
 _ROW_BYTES: Final = 64
 
 MESSAGES_LISTED_MAX: Final = 1_000
-"""How many of the oldest messages are listed. There may be hundreds of thousands, but the oldest reveal a problem."""
+"""The most durable messages that a list includes.
+
+There may be hundreds of thousands. The oldest are listed, because a stuck message is among them.
+"""
 
 SHOWN_MS_MAX: Final = 253_370_764_800_000
 """The latest due time that is shown: the start of the year 9999.
@@ -59,7 +63,7 @@ Earlier releases stored later due times, which clients cannot convert to a date.
 
 
 class ListedCall(NamedTuple):
-    """A row of the list. `crdtmesh.v1.KeptCall` describes the fields; the last three concern the call's argument."""
+    """One row in the operators' list of durable work. The fields are described at `crdtmesh.v1.KeptCall`."""
 
     id: str
     kind: str
@@ -78,7 +82,7 @@ class ListedCall(NamedTuple):
 
 
 class LocalCallReport(NamedTuple):
-    """The timers, stuck projections and attempts that only one node knows about.
+    """One node's contribution to a list of durable work: the facts that are in its memory and are not replicated.
 
     Attributes:
         rows: its timers and stuck projections.
@@ -134,7 +138,7 @@ EVERYTHING: Final = Selection()
 
 
 class CallList:
-    """Builds the lists and counts of one node.
+    """Builds the lists and counts of durable work that operators see.
 
     Attributes:
         runs_apart: takes the key of a job's call, and returns whether that job is running.
@@ -185,7 +189,8 @@ class CallList:
         first, end = selection.offset, selection.offset + count
         letters = [self._dead_letters.find(key) for key in dead[first:end]]
         rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
-        # While an actor moves, its timers run on two nodes for a moment.
+        # The reported rows are deduplicated by id, because two nodes briefly list the timers of an actor that is moving
+        # between them.
         recurring = [
             *map(self._cron_row, self._crons),
             *{row.id: row for row in report.rows}.values(),

@@ -1,4 +1,4 @@
-"""The dispatcher's `Source` of durable and delayed calls. It queues the due calls of each target actor."""
+"""Queues the durable and delayed calls that are due, by target actor, until the dispatcher takes them."""
 
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
@@ -25,7 +25,8 @@ class _Ready:
     Attributes:
         count: the number of due calls, including calls that the dispatcher has taken.
         heap: (due time, key) of the calls that were not taken. Removed calls are skipped when they reach the top.
-        foreign: (due time, key) of the calls that were skipped because they were not submitted at this node.
+        foreign: (due time, key) of calls that were submitted at other nodes, and were set aside while this node could
+            run only its own calls.
     """
 
     __slots__ = ("count", "foreign", "heap")
@@ -37,7 +38,9 @@ class _Ready:
 
 
 class CallQueue:
-    """The due calls of all targets. Every node holds them, but only a call's owner does further work for it.
+    """The due calls of all actors; implements `Source`.
+
+    Every node queues every due call, but only the node that owns a call takes it and runs it.
 
     Attributes:
         by_action: maps (actor or template, action) to the due calls, oldest first. Each call has the time at which it
@@ -59,10 +62,12 @@ class CallQueue:
         if call.key in self._due:
             return
         now_ms = self._kernel.agreed_ms
-        # This time only orders the calls. A clock that was far ahead must not leave a call last in line for long.
+        # `order_ms` only decides the order within the queue. It is capped, because a call without a delay may carry a
+        # time from a clock that was far ahead, and would then stay last in line for that long.
         partition, order_ms = Partition(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
         action = declared_as(call.actor), call.action
-        waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms  # a time in 1970 means "at once"
+        # A due time in 1970 means "at once", so such a call's wait starts now.
+        waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms
         self.by_action.setdefault(action, OrderedDict())[call.key] = waits_ms
         ready = self._ready.setdefault(partition, _Ready())
         ready.count += 1
@@ -89,7 +94,7 @@ class CallQueue:
             heapify(ready.heap)
 
     def overdue(self, partition: Partition, before_ms: int, most: int) -> list[EntryKey]:
-        """Returns some of the calls of a partition that have waited since before this time."""
+        """Returns up to `most` of an actor's queued calls that have been waiting since before `before_ms`."""
         ready = self._ready.get(partition)
         while ready is not None and ready.heap and ready.heap[0][1] not in self._due:
             heappop(ready.heap)
@@ -99,20 +104,20 @@ class CallQueue:
     # --- `Source`
 
     def take_woken(self) -> Iterable[Partition]:
-        """See `Source`."""
+        """Returns the actors' lists that have gained due calls or become empty since this was last called."""
         woken, self._woken = self._woken, {}
         return woken
 
     def next_ns(self) -> int | None:
-        """See `Source`."""
+        """Returns the present time if `take_woken` has something to return; otherwise None."""
         return self._kernel.now_ns if self._woken else None
 
     def has_tasks(self, partition: Partition) -> bool:
-        """See `Source`."""
+        """Whether an actor has due calls, including calls that the dispatcher has already taken."""
         return partition in self._ready
 
     def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
-        """See `Source`."""
+        """Hands out up to `most` due calls, oldest first. With `only_own`, only calls submitted at this node."""
         ready, now_ms = self._ready[partition], self._kernel.agreed_ms
         while ready.foreign and not only_own:
             heappush(ready.heap, ready.foreign.pop())
@@ -123,7 +128,7 @@ class CallQueue:
             if call is None:
                 continue
             due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
-            if due_ms > now_ms:  # a wrong clock made it due, and the voters' clock has since corrected that
+            if due_ms > now_ms:  # it was queued too early, by a wrong clock that has since been corrected
                 self.remove(key)
                 self._calls.note(due_ms, key)
             elif only_own and not self._is_own(key):
@@ -134,20 +139,20 @@ class CallQueue:
         return found
 
     def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
-        """See `Source`. A call needs no routing metadata, because it goes wherever its actor runs."""
+        """Returns no metadata for the attempt, because a call needs no particular host."""
         return {}
 
     def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
-        """See `Source`."""
+        """Does nothing, because the queue keeps no record of attempts."""
 
     def put_back(self, partition: Partition, task: ScheduledCall) -> None:
-        """See `Source`."""
+        """Queues a call again that the dispatcher had taken, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
             heappush(self._ready[partition].heap, (self._due[task.key][1], task.key))
 
     def is_open(self, task: ScheduledCall) -> bool:
-        """See `Source`."""
+        """Whether a call is still stored at this node."""
         return self._kernel.replica.peek(task.key) is not None
 
     def _is_own(self, key: EntryKey) -> bool:

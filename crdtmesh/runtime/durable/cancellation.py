@@ -32,7 +32,7 @@ It cannot have started on any node, and its removal has time to replicate.
 
 
 class Cancellation:
-    """This node's part in cancelling calls."""
+    """The local steps of cancelling durable calls: finding them, keeping them from starting, and removing them."""
 
     def __init__(self, kernel: Kernel, calls: ScheduledCalls, index: CallIndex, dispatcher: Dispatcher) -> None:
         self._kernel = kernel
@@ -41,7 +41,10 @@ class Cancellation:
         self._dispatcher = dispatcher
 
     def far(self, system: str, call_id: str) -> list[ScheduledCall]:
-        """Returns the calls with this id if none of them is nearly due; otherwise an empty list."""
+        """Returns the calls with this caller-assigned id if all are due more than `FAR_MS` from now; otherwise [].
+
+        Such calls can be removed without asking other nodes whether they have started.
+        """
         keys = self._index.named(system, call_id)
         if any(due_time_of(key) <= self._kernel.agreed_ms + FAR_MS for key in keys):
             return []
@@ -69,6 +72,6 @@ class Cancellation:
 
     def carry_out(self, request: ScheduledCall) -> None:
         """Executes a cancellation that a turn has stored: removes the calls that it names, then the request."""
-        with suppress(ReplicationError):  # another node does it
+        with suppress(ReplicationError):  # this node is read-only, so another node executes the cancellation
             calls = [call for call in map(self._calls.find, cancelled_keys(request.payload)) if call is not None]
             self.remove([*[call.key for call in calls if call.call_id], request.key])

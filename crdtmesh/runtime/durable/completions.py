@@ -1,7 +1,7 @@
 """Finishes tasks: removes successful tasks in batches, dead-letters failed tasks, and stores replies to messages.
 
-An opaque state *pins* each task that it has applied, so that the task cannot run twice (`turns.task_pins`). The pin is
-released once a majority has confirmed the task's removal.
+An opaque state stores a deduplication record, a *pin*, for each task that it has applied (`turns.task_pins`). This
+module releases the pin once a majority has confirmed the task's removal.
 """
 
 from collections.abc import Hashable, Sequence
@@ -25,10 +25,16 @@ from crdtmesh.runtime.turns.task_pins import TaskPins, pin_of
 
 CLEAR_BATCH_NS: Final = 20_000_000
 CLEAR_BATCH_MAX: Final = 64
-"""A batch of removals is written after this time or at this size. If the node dies first, its tasks run again."""
+"""Completed tasks are removed in batches, after `CLEAR_BATCH_NS` or once `CLEAR_BATCH_MAX` have completed.
+
+If the node dies before it writes a batch, the tasks in it are delivered again.
+"""
 
 CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
-"""How long a removal may take to reach a majority. After that its task stays pinned (`turns.task_pins`)."""
+"""How long to wait for a majority to confirm the removal of a completed task.
+
+After a timeout, the target's state keeps its deduplication record for the task (`turns.task_pins`).
+"""
 
 
 class Completions:
@@ -41,7 +47,8 @@ class Completions:
         self._pins = pins
         self._batch: list[ScheduledCall] = []
         self._batch_ns = 0
-        # Maps each pinned task in the batch to the state that holds its pin.
+        # For each task in the batch whose target keeps a deduplication record (a pin) for it: the key of the target's
+        # state.
         self._pinned: dict[EntryKey, EntryKey] = {}
         self._confirming: dict[Hashable, list[tuple[EntryKey, bytes]]] = {}
         self._tickets = 0
@@ -70,7 +77,7 @@ class Completions:
         self._dead_letters.add(task, reason_of(failure), others, wall_ms=self._kernel.wall_ms)
 
     def flush(self, *, is_urgent: bool) -> list[ScheduledCall]:
-        """Writes the batch if it is full, old enough or urgent. Returns the tasks that it held."""
+        """Removes the completed tasks from the store if their batch is full, old enough or urgent, and returns them."""
         batch = self._batch
         if not batch or not (is_urgent or len(batch) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._batch_ns):
             return []
@@ -88,21 +95,24 @@ class Completions:
         return batch
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Releases the pins of the tasks whose removal a majority has confirmed. Other tickets are ignored."""
+        """Handles the outcome of a batch of removals. Tickets of other components are ignored.
+
+        If a majority has the removals, the targets' states may drop their deduplication records (pins) for these tasks.
+        """
         pins = self._confirming.pop(ticket, None)
         if pins is not None and is_confirmed:
             for state, pin in pins:
                 self._pins.release(state, pin)
 
     def next_ns(self) -> int | None:
-        """Returns when the batch is to be written."""
+        """Returns when the pending removals of completed tasks must be written; None if there are none."""
         return self._batch_ns if self._batch else None
 
     def _reply(self, task: ScheduledCall, answer: CallFailure | str, payload: bytes) -> None:
         """Stores a call to the publisher's reply action, if the task is a message that names such an action.
 
-        The call is stored before the message is removed. If the node stops in between, it is stored twice under one
-        operation id.
+        The call is stored before the message is removed. If the node stops in between, the message is redelivered and
+        the call is stored again. Both copies have the same operation id, so a stateful publisher applies only one.
         """
         if not task.about.notes.get(ANSWERS):
             return

@@ -23,7 +23,11 @@ CRON_MARK: Final = f"{SEPARATOR}cron{SEPARATOR}"
 """Separates the key of an actor's state from the name of a schedule or the number of a bucket."""
 
 CRON_BUCKETS: Final = 64
-"""More buckets give smaller values, and fewer give fewer writes. With 10,000 schedules a bucket has 156, in 4 kB."""
+"""How many registers hold the progress of the cron schedules of one actor or template.
+
+More buckets make each value smaller, and fewer buckets need fewer writes. With 10,000 schedules, a bucket has about 156
+of them and takes 4 kB.
+"""
 
 _NUMBER_DIGITS: Final = 2
 _NAME_BYTES: Final = 8
@@ -34,7 +38,7 @@ class CronProgress(NamedTuple):
     """The progress of a schedule.
 
     Attributes:
-        last_ms: the last occurrence that was claimed, in Unix milliseconds.
+        last_ms: the last occurrence that a node has handled, by storing a call or by skipping it, in Unix milliseconds.
         call_ms: the last occurrence that got a call.
     """
 
@@ -68,7 +72,7 @@ def is_bucket(key: EntryKey) -> bool:
 
 
 def proposer_of(bucket: EntryKey) -> ActorAddress:
-    """Returns a synthetic address whose owner is the node that writes a bucket.
+    """Returns a made-up actor address for a cron bucket. The node that would own this address writes the bucket.
 
     Each bucket has a different address, which spreads an actor's buckets over the nodes that host the actor.
     """
@@ -77,7 +81,7 @@ def proposer_of(bucket: EntryKey) -> ActorAddress:
 
 
 def tick_name(schedule: EntryKey, tick_ms: int) -> str:
-    """Returns the operation id of an occurrence, which is the same on every node."""
+    """Returns the operation id for the call that a schedule makes at `tick_ms`. It is the same on every node."""
     return turn_name((schedule.system, schedule.key), str(tick_ms))
 
 

@@ -50,7 +50,10 @@ class CronSchedule(NamedTuple):
 
     @property
     def value(self) -> bytes:
-        """The stored value, which `schedule_from` reads. It is bytes, because it is mostly compared and copied."""
+        """The schedule's stored value, which `schedule_from` reads.
+
+        It is stored as one byte string, because it is compared and copied far more often than it is decoded.
+        """
         return values.encode(
             [
                 *([*self.actor], self.action, [*self.times], self.type_url, self.payload, {**self.metadata}),
@@ -67,7 +70,7 @@ class CronSchedule(NamedTuple):
         return self.times.after(self.last_ms)
 
     def call(self, tick_ms: int) -> DurableCall:
-        """Returns the call of an occurrence."""
+        """Returns the durable call that the schedule makes for its occurrence at `tick_ms`."""
         name = tick_name(self.key, tick_ms)
         metadata = {**self.metadata, OPERATION_METADATA: name, TICK_METADATA: self.times.text(tick_ms)}
         about = CallDetails(CallKind.SCHEDULE, self.by)

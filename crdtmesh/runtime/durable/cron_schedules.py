@@ -51,8 +51,8 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, place_of
 from crdtmesh.runtime.state.linearizable_registers import found_in
 
-# The most buckets that are claimed at once, and the most calls and payload bytes in one claim. A claim takes two rounds
-# to the voters.
+# A *claim* is the compare-and-set that advances a bucket of schedules and stores their due calls. It takes two round
+# trips to the voters. These constants limit the claims in flight, and the calls and payload bytes in one claim.
 BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
@@ -60,10 +60,14 @@ TICKS_BYTES_MAX: Final = 256 << 10
 CLAIM_TIMEOUT_MS: Final = 5_000
 
 ORPHAN_TIMEOUT_NS: Final = UPGRADE_MS_MAX * MS_NS
-"""A declared schedule ends when its actor has had no host for this long."""
+"""A schedule that an actor's code declares is removed when no node has had a host for the actor for this long."""
 
 AHEAD_MS_MAX: Final = 3 * 3_600_000
-"""A clock that goes back by less than this repeats no occurrence. A larger step counts as a correction."""
+"""How far in the future a schedule's stored progress may be and still be trusted.
+
+If the clock is set back by less than this, the schedule waits, so no occurrence runs twice. After a larger step, the
+progress is taken to come from a wrong clock, and the schedule continues from the present time.
+"""
 
 _CLOCK_CHECK_NS: Final = 60_000_000_000
 
@@ -89,7 +93,9 @@ class _CachedSchedule:
 
 
 class _Bucket:
-    """A bucket as this node last saw it. Schedules are named by `name_in_bucket`.
+    """The local copy of a *bucket*, the register that holds the progress of many schedules.
+
+    Its dicts identify a schedule by the hash from `name_in_bucket`.
 
     Attributes:
         taken: the stored progress.
@@ -113,7 +119,7 @@ def is_cron(key: EntryKey) -> bool:
 
 
 class CronSchedules:
-    """All schedules, and the claims of this node.
+    """Tracks all cron schedules, and stores a durable call for each due occurrence that this node is responsible for.
 
     Args:
         schedules: holds the heap of due times, and the calls of the occurrences.
@@ -141,7 +147,8 @@ class CronSchedules:
         self._is_offered = is_offered
         self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
         self._buckets: dict[EntryKey, _Bucket] = {}
-        # Buckets by stage: with due occurrences or unrelayed calls, waiting for the lease, and being claimed.
+        # The keys of the buckets that need a write. `_ready`: the bucket has due occurrences, or still embeds calls
+        # from an earlier write. `_waiting`: this node has no majority. `_taking`: the write is in flight.
         self._ready: dict[EntryKey, None] = {}
         self._waiting: dict[EntryKey, None] = {}
         self._taking: set[EntryKey] = set()
@@ -150,7 +157,8 @@ class CronSchedules:
         self._unoffered_ns: dict[EntryKey, int] = {}
         # Schedules that this node has declared, and no majority has confirmed yet.
         self._declared: dict[EntryKey, CronSchedule] = {}
-        # The highest `last_ms` of any schedule, which shows in O(1) that the clock has gone back.
+        # The latest stored progress (`last_ms`) of any schedule. Comparing it with the clock detects that the clock was
+        # set back, without checking every schedule.
         self._highest_ms = 0
         self.problems: dict[EntryKey, str] = {}
         kernel.lease.listeners.append(self._lease_changed)
@@ -177,7 +185,8 @@ class CronSchedules:
         if is_bucket(key):
             self._bucket_changed(key, read_bucket(value))
             if calls:
-                self._schedules.again(key, now_ns=self._kernel.now_ns)  # the writer may stop before the relay
+                # Check later, in case the writer stops before it has relayed these calls.
+                self._schedules.again(key, now_ns=self._kernel.now_ns)
             return
         known, bucket, name = self._find(key), self._buckets.setdefault(bucket_of(key), _Bucket()), name_in_bucket(key)
         if known is not None and known.value == value:
@@ -193,7 +202,7 @@ class CronSchedules:
         self._note_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
     def _stored(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
-        """Returns the value of a schedule or a bucket, and its outbox calls that were not relayed yet."""
+        """Returns the value of a schedule or a bucket, and the calls that are still embedded in it (its outbox)."""
         entry = self._kernel.replica.written(key)
         kept = None if entry is None else opaque.current(entry.store)
         return found_in(kept).value, opaque.lineage_of(kept).calls
@@ -224,14 +233,16 @@ class CronSchedules:
         """Returns the time from which to search for the next occurrence. Times from a wrong clock are ignored."""
         now_ms, times = self._kernel.agreed_ms, [known.created_ms, taken.last_ms]
         if 0 < taken.last_ms <= now_ms < known.created_ms:
-            times = [taken.last_ms]  # it has run since its reset, so its future creation time must not pause it
+            # The creation time came from a clock that was ahead, and the schedule has run since. Ignore that time, or
+            # it would pause the schedule.
+            times = [taken.last_ms]
         valid = [each for each in times if not self._is_ahead(each)]
         known.reset_ms = 0 if valid == times else min(known.reset_ms or now_ms, now_ms)
         return max([*valid, known.reset_ms])
 
     def _is_ahead(self, time_ms: int) -> bool:
         now_ms = self._kernel.agreed_ms
-        return now_ms > 0 and time_ms > now_ms + AHEAD_MS_MAX  # the runtime has no time yet while it is being built
+        return now_ms > 0 and time_ms > now_ms + AHEAD_MS_MAX  # `now_ms` is 0 while the runtime is constructed
 
     def _reset_progress(self) -> None:
         """Restarts the schedules whose progress is in the future, after the clock has gone back."""
@@ -250,7 +261,7 @@ class CronSchedules:
             del self._known[actor]
 
     def can_store(self, times: CronTimes) -> bool:
-        """Returns whether all nodes understand a schedule. Older nodes would never claim an `@every` schedule."""
+        """Whether all nodes support this kind of schedule. An older node would never run an `@every` schedule."""
         return self._kernel.keeps_work and (self._kernel.records_owners or not times.is_interval)
 
     def declare(self, definition: ActorDefinition) -> None:
@@ -327,20 +338,23 @@ class CronSchedules:
     # --- occurrences
 
     def due(self, key: EntryKey) -> None:
-        """Queues a schedule that may be due, or a bucket that may have unrelayed calls, for `take`."""
+        """Handles a schedule or bucket whose wake-up time has come.
+
+        If it may need a write, queues its bucket for `take`.
+        """
         if is_bucket(key):
             self._ready[key] = None
         elif (known := self._find(key)) is not None:
             if known.due_ms <= self._kernel.agreed_ms:
                 bucket = bucket_of(key)
                 self._buckets[bucket].due[key] = self._ready[bucket] = None
-            else:  # if the clock was set back during a pause, nothing else would wake the schedule
+            else:  # it is not due, so set its wake-up again; none is left if the clock was set back
                 self._schedules.note(known.due_ms, key)
         elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
             self.change(key, self._declared[key])
 
     def take(self) -> None:
-        """Claims the occurrences that are due, in at most `BUCKETS_IN_FLIGHT_MAX` buckets at a time."""
+        """Starts the writes that store calls for due occurrences, up to `BUCKETS_IN_FLIGHT_MAX` at once."""
         if self._is_ahead(self._highest_ms):
             self._reset_progress()
         while self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
@@ -356,14 +370,14 @@ class CronSchedules:
                 self._await_lease(key)
 
     def next_ns(self) -> int | None:
-        """Returns when `take` is needed, also to notice that the clock has gone back."""
+        """Returns when to call `take` next. That is at least once a minute, to detect a clock that was set back."""
         if self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
             return self._kernel.now_ns
         return self._kernel.now_ns + _CLOCK_CHECK_NS if self._known else None
 
     def _await_lease(self, key: EntryKey) -> None:
         self._waiting[key] = None
-        if self._kernel.lease.may_run_own_work:  # the grace period is over
+        if self._kernel.lease.may_run_own_work:  # the majority has been missing for long enough to report it
             message = (
                 f"{self._kernel.replica.lease.majority} voters are needed to claim an occurrence, and fewer answer"
             )
@@ -375,7 +389,7 @@ class CronSchedules:
         self._waiting.clear()
 
     def _put_off(self, bucket: _Bucket) -> None:
-        """Postpones a bucket's due occurrences, because another node should claim them or their actor has no host."""
+        """Rechecks a bucket's due schedules later, because another node is responsible or their actor has no host."""
         due, bucket.due = bucket.due, {}
         for key in due:
             self._schedules.again(key, now_ns=self._kernel.now_ns)
@@ -383,14 +397,15 @@ class CronSchedules:
                 self._look_for_offers(key, known.schedule)
 
     def _take(self, key: EntryKey, bucket: _Bucket) -> None:
-        """Claims the latest occurrence of each due schedule in a bucket."""
+        """Advances a bucket's due schedules to their latest occurrences and stores their calls, atomically."""
         value, inside = self._stored(key)
         before = value if isinstance(value, bytes) else None
         taken = read_bucket(value)
         ticks: dict[EntryKey, CronSchedule] = {}
         outbox_calls: list[DurableCall] = []
         size_bytes = 0
-        # If the bucket still holds unrelayed outbox calls, nothing is claimed. A no-op write relays those calls first.
+        # If the bucket's value still embeds calls from an earlier write (`inside`), no schedule is advanced. The value
+        # is rewritten unchanged, which moves those calls to entries of their own.
         while bucket.due and not inside and len(outbox_calls) < TICKS_MAX and size_bytes < TICKS_BYTES_MAX:
             schedule_key = next(iter(bucket.due))
             del bucket.due[schedule_key]
@@ -443,7 +458,7 @@ class CronSchedules:
         self.take()
 
     def _look_for_offers(self, key: EntryKey, schedule: CronSchedule) -> None:
-        """Removes a declared schedule whose actor has had no host for a day."""
+        """Removes a schedule that an actor's code declared, if no node has had a host for that actor for a day."""
         if schedule.by or self._is_offered(schedule.actor):
             self._unoffered_ns.pop(key, None)
         elif self._unoffered_ns.setdefault(key, self._kernel.now_ns) + ORPHAN_TIMEOUT_NS <= self._kernel.now_ns:

@@ -21,7 +21,8 @@ from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 
 RETENTION_MS: Final = 7 * 24 * 3_600_000
 
-# A handler that always fails produces thousands of dead letters per minute. Only the latest are kept.
+# The limits on the number and total size of dead letters; beyond them the oldest are dropped. A handler that always
+# fails can produce thousands per minute.
 COUNT_MAX: Final = 10_000
 SIZE_BYTES_MAX: Final = 64 << 20
 
@@ -54,7 +55,7 @@ class DeadLetters:
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
-        # The size of each dead letter, oldest first.
+        # The size in bytes of each dead letter. The dict is ordered by age, oldest first.
         self._sizes: dict[EntryKey, int] = {}
         self._size_bytes = 0
         self.index = CallIndex(self._call, ())

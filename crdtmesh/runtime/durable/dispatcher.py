@@ -44,18 +44,19 @@ IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
 SLICE: Final = 1_000
-"""Partitions and tasks handled in one loop iteration. Each takes about 20 µs."""
+"""The most tasks and per-actor task lists that are handled in one loop iteration. Each takes about 20 µs."""
 
 SWEEP_NS: Final = 1_000_000_000
 SWEEP_MAX: Final = 256
 
 WITHHOLD_NS: Final = 5_000_000_000
-"""How long a task does not start after another node has asked to cancel it."""
+"""How long a task is kept from starting after a node has announced that it wants to cancel the task."""
 
 RECENT_MAX: Final = 1_024
-"""How many completed calls with a caller-assigned id are remembered.
+"""How many recently completed calls are remembered, counting only calls that have a caller-assigned id.
 
-A node that has not received a call's removal yet may try to cancel it, and must learn that it has already run.
+Another node may try to cancel such a call before it has received the call's removal. This node can then report that the
+call has already run.
 """
 
 
@@ -67,7 +68,7 @@ class Terms(NamedTuple):
 
 
 class _Run:
-    """A task that was taken from its source.
+    """One attempt of a task, from the time that the dispatcher takes it until its outcome is written.
 
     Attributes:
         number: the number of its call; 0 if the call has not started or has ended.
@@ -91,7 +92,7 @@ class _Run:
 
 
 class _Lane:
-    """Counts an actor's tasks in flight, and lists its partitions that wait for free capacity."""
+    """Counts an actor's tasks in flight, and remembers which of its task lists wait because of the in-flight limit."""
 
     __slots__ = ("blocked", "count")
 
@@ -140,10 +141,12 @@ class Dispatcher:
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
-        # The tasks that have started and whose completion is not written yet, and their number for each queue.
+        # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by the
+        # name of their queue.
         self._runs: dict[EntryKey, _Run] = {}
         self._busy: Counter[str] = Counter()
-        # Tasks whose host died in this loop iteration; the suspect in flight, and the suspects queued after it.
+        # `_lost` has the tasks whose host died in this loop iteration. Tasks that are suspected of crashing hosts run
+        # one at a time: `_suspect` is in flight, and `_suspects` wait for it.
         self._lost: list[tuple[_Run, CallFailure]] = []
         self._suspect: EntryKey | None = None
         self._suspects: deque[_Run] = deque()
@@ -184,12 +187,12 @@ class Dispatcher:
     # --- events
 
     def hosts_changed(self) -> None:
-        """Serves all partitions again, because hosts have connected or left, here or on another node."""
+        """Rechecks all waiting tasks, because a host has connected or left, here or on another node."""
         self.attempts.hurry(self._kernel.now_ns)
         self._parking.wake_all()
 
     def lease_changed(self) -> None:
-        """Handles a new state of the lease, or the progress of a catch-up."""
+        """Rechecks which tasks may run, after this node gained or lost its majority, or has caught up with peers."""
         self._ownership.catch_up_progressed()
         lease = self._kernel.replica.lease
         if self._lease_seen == (lease.state, lease.since_ns):
@@ -219,11 +222,15 @@ class Dispatcher:
     # --- verbs
 
     def tick(self) -> list[Partition]:
-        """Starts the tasks that may start now. Returns the parked partitions that the sweep has checked."""
+        """Starts the tasks that may start now.
+
+        Once per second, it also rechecks some of the task lists that this node could not run, and returns these lists.
+        """
         now_ns, parking = self._kernel.now_ns, self._parking
         for failures in self.attempts.due(SLICE, now_ns):
             self._put_back(failures.partition, failures.task)
-        if self._suspects and self._suspect is None:  # it is taken again, because its queue may have a new owner
+        # The next suspect goes back to its source, so that the ownership of its queue is checked again.
+        if self._suspects and self._suspect is None:
             suspect = self._suspects.popleft()
             self._put_back(suspect.partition, suspect.task)
         for source in self._sources.values():
@@ -239,7 +246,10 @@ class Dispatcher:
         return probed
 
     def settle(self) -> bool:
-        """Handles lost hosts, writes completions, and uses freed capacity. Returns True if `next_ns` may change."""
+        """Ends a loop iteration: handles lost hosts, removes completed tasks, and starts further tasks.
+
+        Returns True if the result of `next_ns` may have changed.
+        """
         if not (self._runs or self._lost or self._has_news or self._parking.has_ready):
             return False  # this runs twice in every pass, also on nodes without tasks
         if self._lost:
@@ -273,7 +283,7 @@ class Dispatcher:
             budget -= 1 + self._serve(self._parking.next())
 
     def _serve(self, partition: Partition) -> int:
-        """Starts as many tasks of a partition as ownership and the limits allow. Returns how many."""
+        """Starts as many of an actor's due tasks as ownership and the in-flight limits allow. Returns how many."""
         source = self._sources[partition.kind]
         if not source.has_tasks(partition) or self._kernel.replica.is_read_only:
             return 0
@@ -330,7 +340,8 @@ class Dispatcher:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
             is_open = partial(self._sources[run.partition.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
-        # A call that a turn has requested with a job id submits that job.
+        # If a turn requested this call with a job id, the call must submit the job instead of running the action. A
+        # nonzero `scheduled_ms` makes the router do that.
         submitted_ms = kernel.agreed_ms if JOB_METADATA in metadata else 0
         run.number = self._workflows.call(
             task.actor,
@@ -378,7 +389,8 @@ class Dispatcher:
         elif answer.code is ErrorCode.HOST_LOST:
             self._lost.append((run, answer))
         else:
-            # An unknown outcome is not counted as an attempt if the target needs a majority and this node has none.
+            # If the target's writes need a majority and this node has none, an unknown outcome is not the task's fault.
+            # It is then not counted as an attempt.
             is_excused = answer.outcome is Outcome.UNKNOWN and run.queue.needs_majority
             self._failed(run, answer, is_charged=not is_excused or self._kernel.lease.is_current)
 
@@ -398,7 +410,10 @@ class Dispatcher:
             self._suspect = None
 
     def _release(self, run: _Run) -> None:
-        """Forgets a task that has ended or is paused. A queue may change owners once its last task is released."""
+        """Stops tracking a task that has ended or awaits a retry.
+
+        A queue without tracked tasks may change its owner.
+        """
         name = run.queue.name
         del self._runs[run.task.key]
         self._busy[name] -= 1

@@ -40,7 +40,11 @@ class OutboxRelay:
         self._activations = activations
 
     def run(self, *, now_ns: int) -> None:
-        """Relays the newly confirmed calls, and releases the replies of turns that did not request any of them."""
+        """Moves the outbox calls that a majority has just confirmed out of their states, so that they can run.
+
+        A turn that requested one of these calls is answered once a majority has the move. The other waiting turns are
+        answered now.
+        """
         turns, self._replies.awaiting_relay = self._replies.awaiting_relay, []
         confirmed: dict[Activation, set[str]] = {}
         for turn in turns:

@@ -1,7 +1,7 @@
 """Decides which tasks a node may run without a majority: the tasks that were submitted at this node.
 
-A task that was written under a ballot belongs to no node, because another node may adopt the same value and relay the
-task too.
+A task that was written as part of an opaque state under a ballot belongs to no particular node. Another node may take
+over the actor, find the task in the state, and run it too.
 """
 
 from crdtmesh.crdts.core.dots import Dot
@@ -14,7 +14,8 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
     """Whether a task was submitted at this node, even if the node has restarted since.
 
-    A task that was written under a ballot is this node's own only if no majority can form without this node.
+    If the task was written with an opaque state under a ballot, another node could take over that state and run the
+    task too. Such a task counts only if no majority can form without this node, which rules out a takeover.
 
     Args:
         key: the entry that holds the task.

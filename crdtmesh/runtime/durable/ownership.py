@@ -45,19 +45,25 @@ BUCKETS: Final = 64
 WRITE_TIMEOUT_MS: Final = 5_000
 
 WRITE_PAUSE_NS: Final = 1_000_000_000
-"""Pause before a failed write is retried or a newly acquired queue is transferred.
+"""The pause after a write of a queue's owner register, before a failed write is retried or the queue is passed on.
 
-It gives the nodes time to agree on the members.
+It lets the nodes' member lists converge, so that the queue does not bounce between nodes.
 """
 
 PREVIOUS_WAIT_NS: Final = 10_000_000_000
-"""How long a new owner waits for a link to a previous owner that is alive. By then, either that node has been declared
-dead, or its completions have arrived through other nodes."""
+"""How long a queue's new owner waits for a previous owner that is alive but not linked to it.
+
+The new owner must learn which tasks the previous owner completed. After this time, that node has either been declared
+dead, or its writes have arrived through other nodes.
+"""
 
 TRANSFER_WAIT_NS: Final = 2_000_000_000
 TRANSFER_CYCLE_NS: Final = 12_000_000_000
-"""In each cycle, an owner that wants to transfer a busy queue starts no task for `TRANSFER_WAIT_NS`. It does not wait
-longer, because one slow handler would hold up all instances that share the queue."""
+"""An owner can hand a queue to another node only while none of its tasks is in flight.
+
+To let a busy queue drain, the owner starts no task for `TRANSFER_WAIT_NS` in every `TRANSFER_CYCLE_NS`. It does not
+wait longer, because one slow handler would then hold up all instances that share the queue.
+"""
 
 _QUEUE_PREFIX: Final = "queue\x1f"
 _STAND_IN_PREFIX: Final = "stand-in\x1f"
@@ -74,7 +80,7 @@ class Permit(enum.Enum):
 
 
 class Queue(NamedTuple):
-    """The unit of ownership.
+    """A set of durable calls and messages that one node at a time runs: those of an actor, or of some instances.
 
     Attributes:
         name: identifies the queue, on every node.
@@ -90,7 +96,10 @@ class Queue(NamedTuple):
 
 
 class _Record(NamedTuple):
-    """The value of a queue's register. `epoch` grows with each write, so that no value occurs twice."""
+    """The value of the register that names a queue's owner.
+
+    `epoch` increases with each write, so that compare-and-set never mistakes a newer value for an older one.
+    """
 
     owner: str
     previous: str
@@ -161,7 +170,7 @@ class Ownership:
         return Queue(f"{system}\x1f{hashed.name}", actor, hashed, False)
 
     def permit(self, queue: Queue, *, is_busy: bool) -> Permit:
-        """Returns which due tasks of a queue may start, and begins a change of its owner if one is needed.
+        """Returns which of a queue's due tasks this node may start. Also starts a change of owner, if one is needed.
 
         Args:
             is_busy: this node has tasks of the queue in flight, or completions that are not written yet.
@@ -189,23 +198,29 @@ class Ownership:
         return ""
 
     def catch_up_progressed(self) -> None:
-        """Wakes the queues that wait for a catch-up."""
+        """Rechecks the newly acquired queues, which wait until this node has fetched their previous owners' writes."""
         acquiring, self._acquiring = self._acquiring, {}
         for name in acquiring:
             self._wake(name)
 
     @property
     def standing_in(self) -> list[str]:
-        """The queues in this node's stand-in set."""
+        """The queues whose tasks this node has run without a majority, and that it has not yet handed back."""
         return sorted(self._stand_ins.get(self._node, ()))
 
     def stand_in(self, queue: Queue) -> None:
-        """Adds a queue to this node's stand-in set, if its tasks are about to start without a majority."""
+        """If this node has no majority, records that it is about to run a queue's tasks anyway (as a *stand-in*).
+
+        The record is replicated, so when the partition heals the queue's owner waits until `stand_down` removes it.
+        """
         if self._kernel.records_owners and not self._kernel.lease.is_current:
             self._change_stand_in("add", queue.name, is_listed=False)
 
     def stand_down(self, name: str) -> None:
-        """Removes an idle queue from this node's stand-in set. Does nothing while this node has no majority."""
+        """Hands an idle queue back to its owner, after this node ran its tasks without a majority (`stand_in`).
+
+        Does nothing until this node has a majority again.
+        """
         if self._stand_ins.get(self._node) and self._kernel.lease.is_current:
             self._change_stand_in("remove", name, is_listed=True)
 
@@ -224,7 +239,8 @@ class Ownership:
             return False
         if proposed != self._node and proposed in self._routes.reachable:
             if not is_busy and not self._wrote_recently(name):
-                # The next owner catches up with the last node that ran tasks, which may be this node's predecessor.
+                # `previous` names the last node that ran tasks, from which the next owner must fetch the completions.
+                # If this node never got to run any, that is still the owner before it.
                 has_served = holding is not None and not holding.catch_up
                 self._write(name, record, proposed, self._node if has_served else record.previous)
                 return False
@@ -240,7 +256,10 @@ class Ownership:
         return self._has_caught_up(name, holding) and not self._has_stand_in(name)
 
     def _may_replace(self, owner: str) -> bool:
-        """Whether an owner is gone or read-only. Always False until this node's view of the members is reliable."""
+        """Whether a queue's owner may be replaced: its disk has failed, or it is dead and a majority has no link to it.
+
+        Always False just after this node regained its majority, because its member list may still be outdated.
+        """
         if not self._kernel.lease.may_take_over:
             return False
         return owner in self._offers.read_only or (not self._offers.is_live(owner) and self.witnesses.is_missing(owner))
@@ -284,7 +303,10 @@ class Ownership:
         return name in self._written and self._kernel.now_ns < self._written[name][0] + WRITE_PAUSE_NS
 
     def _write(self, name: str, before: _Record | None, owner: str, previous: str) -> None:
-        """Changes a register by compare-and-set. This node holds the queue only after a majority has confirmed that."""
+        """Sets a queue's owner by compare-and-set.
+
+        A node that names itself holds the queue once a majority confirms.
+        """
         if self._wrote_recently(name) and self._written[name][1]:
             return
         after = _Record(owner, previous, 1 if before is None else before.epoch + 1)
@@ -330,10 +352,10 @@ class Ownership:
                 )
 
     def _read_stand_in(self, key: EntryKey) -> None:
-        """Reads a node's stand-in set.
+        """Reads the set of queues whose tasks a node has been running without a majority (its *stand-in set*).
 
-        If a queue that this node holds has left the set, a catch-up begins, to learn which tasks the stand-in
-        completed.
+        If a queue that this node owns has left the set, this node first fetches its peers' writes, so that it does not
+        repeat the tasks that the stand-in completed.
         """
         node, view = key.key.removeprefix(_STAND_IN_PREFIX), self._kernel.replica.read(key)
         value = None if view is None else view.value()

@@ -19,7 +19,7 @@ from crdtmesh.runtime.state.history.reading import place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 UNKNOWN: Final = -1
-"""Stands for an offset that cannot be migrated, because several stored offsets could belong to the handler."""
+"""Replaces an offset from an older release that cannot be migrated, because it is unclear which one is meant."""
 
 
 class StoredOffsets:
@@ -43,7 +43,10 @@ class StoredOffsets:
         return False
 
     def orphaned_since_ms(self, tracks: Sequence[Track]) -> int | None:
-        """Returns the earliest stored start time that belongs to none of these tracks, or None if there is none."""
+        """Returns the earliest start time that is stored for a handler other than these, or None if there is none.
+
+        A start time is the time from which a handler gets events. It is orphaned if its method was renamed.
+        """
         known = {ProjectionSource(self._actor, track.follow).since for track in tracks}
         prefix = f"{state_of(self._actor).key}{FOLLOWS_MARK}"
         times: list[int] = []
@@ -55,10 +58,12 @@ class StoredOffsets:
         return min(times) if times else None
 
     def adopted(self, tracks: Sequence[Track]) -> dict[tuple[bytes, int], int]:
-        """Returns the offsets that tracks with `adopted_ms` inherit, by offset name and generation.
+        """Returns the older release's offsets that renamed handlers inherit, by offset name and history generation.
 
-        Sources that were created in the same millisecond share a generation. Their offsets can be told apart only if
-        the projection had caught up with all of them. Otherwise the result is UNKNOWN, until `was=` states the name.
+        An old offset is matched to its source by the generation of the source's history. Sources that were created in
+        the same millisecond have the same generation, so their offsets can be assigned only if the projection had
+        applied all their events. Otherwise the offset is UNKNOWN, until the program states the method's old name with
+        `was=`.
         """
         orphans = dict(self.offsets)
         found: dict[tuple[bytes, int], int] = {}

@@ -28,7 +28,8 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 GAPS_MARK: Final = f"{FOLLOWS_MARK}gaps"
 
-# The most gap records for one projection. Further gaps are summed in one overflow record for each handler and cause.
+# The most ranges of missed events that are recorded separately for one projection. Further missed events are only
+# counted, in one overflow record for each handler and cause.
 GAPS_MAX: Final = 256
 
 DELETED: Final = "the source was deleted"
@@ -38,7 +39,7 @@ TOO_LARGE: Final = "the source's state or metadata was too large for an event"
 
 
 class Gap(NamedTuple):
-    """Missed events of one history.
+    """A range of one source's events that a projection has not applied and never will.
 
     Attributes:
         action: the handler.
@@ -145,7 +146,7 @@ class Gaps:
             first, last, missed = min(first, known.first), max(last, known.last), missed + known.missed
         now_ms = self._kernel.agreed_ms
         gap = Gap(follow.action, follow.track, follow.source, key, life, first, last, missed, cause, now_ms)
-        with suppress(ReplicationError):  # a read-only node cannot remove or skip the events either
+        with suppress(ReplicationError):  # no gap is lost, because a read-only node cannot delete or skip events either
             self._store(following.actor, name, gap)
 
     def applied(self, following: ProjectionSource, source: EntryKey, life: int, first: int, last: int) -> None:
@@ -162,7 +163,10 @@ class Gaps:
                 self._store(following.actor, name, gap._replace(missed=missed) if missed > 0 else None)
 
     def verify(self, actor: ActorAddress) -> None:
-        """Shrinks the gaps of deleted sources, because the node that recorded them may have had stale offsets."""
+        """Rechecks the events that a projection is said to have missed from deleted sources, against its offsets.
+
+        The node that deleted a source may have had outdated offsets, and so may have counted applied events as missed.
+        """
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():
             places = live_lineage(self._replica.written(following.state)).places
@@ -191,7 +195,7 @@ class Gaps:
         return None
 
     def drop(self, actor: ActorAddress, name: str, *, wall_ms: int) -> None:
-        """Removes a gap that an operator has accepted.
+        """Removes the record of a range of missed events, at an operator's request.
 
         Raises:
             ReplicationError: nothing was changed.

@@ -17,12 +17,12 @@ from crdtmesh.runtime.state.history.offsets import life_of, place_in
 from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-# How many sources one request measures from each of the three collections in a `_Backlog`. One source takes about 30
-# µs.
+# Bounds the cost of one request for the lag. For each handler, it measures at most this many sources of each kind:
+# behind, changed and not yet scanned. One source takes about 30 µs.
 MEASURED_MAX: Final = 128
 
-# If a handler follows only some actions (`routes`), at most this many events are read to count the matches. All further
-# events are assumed to match.
+# To compute the lag of a handler that wants only the events of some actions (`Follow.routes`), at most this many events
+# are read and filtered. All further events are counted as wanted.
 _FILTERED_MAX: Final = 256
 
 
@@ -71,7 +71,8 @@ def unapplied(
     wanted = [(place, event.at_ms) for place, event in read if follow.action_for(event.action)]
     if wanted:
         return Unapplied(len(wanted) + last - after - len(read), wanted[0][0], wanted[0][1])
-    # A handler with routes does not advance its offset over skipped events, so check the latest events instead.
+    # None of the events read is wanted. The offset never advances over unwanted events, so they may be long past and
+    # say nothing about the lag. Check the latest events instead.
     if follow.routes and read and read[-1][0] < last:
         return unapplied(replica, following, source, last, max(read[-1][0], last - _FILTERED_MAX), places)
     return Unapplied(last - after - len(read), after + len(read) + 1, 0)
@@ -104,7 +105,7 @@ def _first(keys: Iterator[EntryKey]) -> list[EntryKey]:
 
 
 class LagMeter:
-    """Measures the lag of all projections. It keeps nothing until the figures are first requested."""
+    """Measures the lag of all projections. It tracks nothing until `measure` is first called."""
 
     def __init__(self, replica: Replica, tracks: Tracks) -> None:
         self._replica = replica

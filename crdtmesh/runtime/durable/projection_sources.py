@@ -40,12 +40,17 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
 
-# The pause before the tracks are read again, if this node had no lease or no majority responded.
+# The pause before a projection's stored handler identities (tracks) are read again, after an attempt failed for lack of
+# a majority.
 _RESOLVE_AGAIN_NS: Final = 500_000_000
 
 
 def is_followed(key: EntryKey) -> bool:
-    """Returns True if an entry may be the state of a source, or is a companion entry about a projection's sources."""
+    """Whether a change of this entry can concern projections.
+
+    That holds for every opaque state, which may have events, and for the entries with a projection's tracks, gaps and
+    start times.
+    """
     if key.system == MESH_SYSTEM:
         return False
     return FOLLOWS_MARK in key.key if SEPARATOR in key.key else key.type_name == OPAQUE_TYPE
@@ -72,11 +77,11 @@ class MajorityRequests:
 
 
 class OwnedProjection:
-    """One projection, for as long as this node owns it and its declaration stays the same.
+    """The in-memory state of a projection that this node runs. It is discarded if the owner or declaration changes.
 
     Attributes:
         since_ms: when this node became the owner.
-        is_resolving: a majority is being asked about the tracks, or has answered.
+        is_resolving: the read of its tracks (the stored identities of its handlers) has started or is complete.
         tracks: the tracks that a majority has stored.
         followings: the handlers that get events; empty until the tracks are stored.
         ambiguous: the handlers that wait because their track is ambiguous, each with a message for operators.
@@ -98,7 +103,7 @@ class OwnedProjection:
 
 
 class ProjectionSources:
-    """The projections that hosts of this node declare.
+    """Starts the projections that this node owns, and finds the handlers that consume a changed actor's events.
 
     Args of the constructor:
         schedules: the heap in which sources are marked as due.
@@ -126,8 +131,9 @@ class ProjectionSources:
         self._arm = arm
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
-        # For projections without tracks: the actions that hosts on other nodes have declared. They are remembered
-        # because those hosts may be offline when this node becomes the owner, and may return later.
+        # For projections that an older release created: the lists of actions that hosts on other nodes have declared.
+        # They reveal a method's name before a rename. They are remembered because those hosts may be offline when this
+        # node becomes the owner.
         self._seen_actions: dict[ActorAddress, list[Sequence[str]]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
@@ -146,13 +152,14 @@ class ProjectionSources:
         before = self._declared.get(actor)
         if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
             return
-        # An actor that no longer follows anything is resolved once more, which retires its tracks.
+        # An actor that used to be a projection is registered too, so that its stored handlers (tracks) get marked as
+        # inactive.
         if definition.follows or before is not None or self.tracks.active(actor):
             self._declared[actor] = definition
             self._release(actor)
 
     def owners_changed(self) -> None:
-        """Starts the projections that this node has come to own."""
+        """Starts the projections that this node now owns, and stops those that it no longer owns."""
         for actor, definition in self._declared.items():
             if not self.tracks.active(actor):
                 seen = self._seen_actions.setdefault(actor, [])
@@ -221,7 +228,11 @@ class ProjectionSources:
         return life_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
-        """Takes the next step in starting a projection. `key` is the entry of its tracks or of a start time."""
+        """Continues to start a projection, after one of its bookkeeping entries has become due.
+
+        For the entry with its tracks (the stored identities of its handlers), reads them from a majority. For the entry
+        with a handler's start time, schedules a check of all that handler's sources.
+        """
         actor = owner_of(key)
         owned = self.owned.get(actor)
         if owned is None:
@@ -236,7 +247,7 @@ class ProjectionSources:
                 self._write(key, [track.put() for track in owned.tracks])
         if owned.is_resolving:
             return
-        if not self._kernel.lease.is_current:  # this node may be missing old offsets that it has to migrate
+        if not self._kernel.lease.is_current:  # without a catch-up, this node may lack offsets that need migrating
             self._resolve_later(owned)
             return
         owned.is_resolving = True
@@ -250,7 +261,7 @@ class ProjectionSources:
                 self._write(following.since, [Operation("set", (owned.since_ms,))])
             except ReplicationError:
                 self._schedules.again(following.since, now_ns=self._kernel.now_ns)
-            return  # the change of the entry makes it due again
+            return  # the write of the start time triggers this method again
         for key in following.sources(self._replica):
             self._schedules.note(0, key)
 
@@ -264,7 +275,10 @@ class ProjectionSources:
         self._arm()
 
     def _resolve(self, owned: OwnedProjection, is_read: bool) -> None:
-        """Matches the handlers to the tracks that a majority has, and stores the result."""
+        """Matches a projection's declared handlers to their stored identities (tracks), and writes the updated tracks.
+
+        Called when the read of the tracks from a majority has ended; `is_read` says whether it succeeded.
+        """
         actor = owned.definition.address
         if self.owned.get(actor) is not owned:
             return
@@ -275,7 +289,7 @@ class ProjectionSources:
         tracks, ambiguous = self._matched(owned, stored)
         is_guess = not stored and any(track.adopted_ms for track in tracks)
         if is_guess and not (self._kernel.records_owners or self._kernel.lease.may_take_over):
-            self._resolve_later(owned)  # an older node may be about to announce the method's earlier name
+            self._resolve_later(owned)  # wait, because an older node may yet announce the method's earlier name
             return
         try:
             if not stored:
@@ -293,7 +307,10 @@ class ProjectionSources:
             self.requests.answered(ticket, is_confirmed=True)
 
     def _matched(self, owned: OwnedProjection, stored: list[Track]) -> tuple[list[Track], dict[ProjectionSource, str]]:
-        """Returns a projection's tracks, updated to its current declaration, and the handlers that must wait."""
+        """Updates the stored identities (tracks) of a projection's handlers to its current declaration.
+
+        Returns the tracks, and the handlers that must wait because they match several tracks, each with a message.
+        """
         definition, actor = owned.definition, owned.definition.address
         has_offsets = bool(self._offsets_life(actor))
         legacy = None if stored else StoredOffsets(self._replica, actor)
@@ -324,7 +341,11 @@ class ProjectionSources:
         return tracks, waiting
 
     def _legacy_name(self, owned: OwnedProjection, offsets: StoredOffsets, follow: Follow) -> tuple[str, bool]:
-        """Chooses a handler's track name if its projection has no tracks yet. Returns it, and whether it is certain."""
+        """Chooses the name for a handler's offsets, in a projection that is new or that an older release created.
+
+        Older releases stored offsets under the method's name, which may have changed since. Returns the name, and
+        whether it is certain to be the right one.
+        """
         definition = owned.definition
         if not follow.action:  # Spawn's projections have always stored their offsets without a method name
             return "", True
@@ -339,7 +360,10 @@ class ProjectionSources:
         return (earlier[0] if len(earlier) == 1 else follow.action), False
 
     def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
-        """Copies the earliest start time that no track uses to each handler whose earlier name is unknown."""
+        """Gives each handler that may have been renamed during an upgrade the earliest start time that no handler uses.
+
+        Older releases stored the time from which a handler gets events under the method's name, so a rename orphans it.
+        """
         heirs = [track for track in tracks if track.adopted_ms and not track.follow.from_start]
         since_ms = StoredOffsets(self._replica, actor).orphaned_since_ms(tracks) if heirs else None
         for track in heirs if since_ms is not None else ():

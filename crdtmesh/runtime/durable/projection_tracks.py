@@ -30,7 +30,8 @@ TRACKS_MARK: Final = f"{FOLLOWS_MARK}tracks"
 MAP_TYPE: Final = "LWWMap"
 SINCE_TYPE: Final = "FWWRegister"
 
-# Earlier method names that a track remembers. Hosts of two or three releases may run at the same time.
+# How many earlier names of a handler's method are remembered. More than one is needed, because hosts of two or three
+# releases of the program may run at the same time.
 _NAMES_MAX: Final = 8
 
 
@@ -47,7 +48,7 @@ class ProjectionSource(NamedTuple):
 
     @property
     def since(self) -> EntryKey:
-        """The entry with the time from which a handler without `from_start` gets events."""
+        """The key of the entry that stores from which time the handler gets events, unless it has `from_start`."""
         name = self.name_of(ActorAddress(self.actor.system, self.follow.source)).hex()
         return EntryKey(self.actor.system, f"{state_key(self.actor)}{FOLLOWS_MARK}{name}", SINCE_TYPE)
 
@@ -77,17 +78,19 @@ def state_of(actor: ActorAddress) -> EntryKey:
 
 
 def tracks_key(actor: ActorAddress) -> EntryKey:
-    """Returns the entry of a projection's tracks."""
+    """Returns the key of the entry that stores the permanent identities (tracks) of a projection's handlers."""
     return EntryKey(actor.system, f"{state_key(actor)}{TRACKS_MARK}", MAP_TYPE)
 
 
 def owner_of(companion: EntryKey) -> ActorAddress:
-    """Returns the actor that a companion entry belongs to."""
+    """Returns the actor that a hidden entry, such as a projection's tracks or gaps, belongs to."""
     return address_of(companion.system, companion.key.partition(SEPARATOR)[0])
 
 
 class Track(NamedTuple):
-    """The stored identity of one handler, for one followed actor or template.
+    """The permanent identity of a projection's handler, for one followed actor or template.
+
+    Offsets are stored under the track's name, so they survive a renaming of the handler's method.
 
     Attributes:
         follow: its latest declaration, with the track's name.
@@ -113,7 +116,10 @@ class Track(NamedTuple):
         return Operation("put", (f"{follow.source}\0{follow.track}", value))
 
     def continued_by(self, follow: Follow, handler: Handler) -> "Track":
-        """Returns the track with a new declaration."""
+        """Returns the track updated to its handler's latest declaration.
+
+        It keeps its name, and lists old method names.
+        """
         names = [
             name for name in dict.fromkeys((self.follow.action, *handler.was, *self.earlier)) if name != follow.action
         ]
@@ -132,7 +138,7 @@ def _track_of(kept: Any) -> Track | None:
 
 
 class Tracks:
-    """The stored tracks of all projections, indexed by projection and by source."""
+    """The stored handler identities (`Track`) of all projections, indexed by projection and by followed actor."""
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica
@@ -168,8 +174,8 @@ def _overlap(track: Track, handler: Handler) -> bool:
     return not track.events or not handler.events or not set(track.events).isdisjoint(handler.events)
 
 
-# The ways in which a handler can match a track, strongest first. Matching event classes rank above a matching name, so
-# that two methods can swap their names.
+# The rules that match a declared handler to a stored identity (a track), strongest first. Equal event classes rank
+# above an equal name, so that two methods keep their offsets if they swap names.
 _RULES: Final[tuple[Callable[[Track, Handler], bool], ...]] = (
     lambda track, handler: track.follow.action == handler.action and track.events == handler.events,
     lambda track, handler: track.follow.action in handler.was,
@@ -183,7 +189,7 @@ _RULES: Final[tuple[Callable[[Track, Handler], bool], ...]] = (
 def match_tracks(
     stored: Sequence[Track], handlers: Sequence[Handler]
 ) -> tuple[dict[str, Track], dict[str, list[Track]]]:
-    """Matches the declared handlers of one source to its stored tracks.
+    """Finds the stored identity (track) that each declared handler continues, for one followed actor or template.
 
     Returns:
         Two dicts keyed by action: the track of each matched handler, and the candidate tracks of each ambiguous

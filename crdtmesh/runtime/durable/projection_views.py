@@ -59,7 +59,10 @@ class ViewCalls:
         self.on_query(turn.number, turn.call)
 
     def answer(self, number: int, type_url: str, payload: bytes) -> None:
-        """Replies once the rows that the result may show are on disk."""
+        """Replies to a call of a view.
+
+        The reply is held until this node's writes, which it may reflect, are on disk.
+        """
         if (turn := self._kernel.live.get(number)) is not None:
             self._replies.hold(turn, type_url, payload)
 

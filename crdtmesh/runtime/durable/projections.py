@@ -46,7 +46,8 @@ from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
 from crdtmesh.runtime.state.linearizable_registers import current, live_lineage
 from crdtmesh.runtime.work_counts import Lag
 
-# An event never becomes a dead letter, because the later events of its source depend on it.
+# The default retry policy of a projection's handler. An event is retried forever and never becomes a dead letter,
+# because the later events of its source must not be applied before it.
 EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), retries_errors=True)
 
 # Errors after which an immediate retry may succeed: the offset has changed since it was read, or the mailbox was full.
@@ -91,7 +92,7 @@ class _Page(NamedTuple):
 
 
 class _Problem(NamedTuple):
-    """Why a task is stuck.
+    """Why a projection's handler makes no progress with the events of one source.
 
     Attributes:
         reason: for operators.
@@ -177,8 +178,8 @@ class Projections:
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
-        # For handlers that follow only some actions: the generation and sequence number up to which all events were
-        # skipped.
+        # For a handler that wants only the events of some actions: the history generation and sequence number up to
+        # which this node has found no wanted event. This avoids reading those events again.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
         self.sources = ProjectionSources(kernel, schedules, owns, arm)
@@ -194,7 +195,7 @@ class Projections:
         return self._kernel.agreed_ms
 
     def due(self, key: EntryKey) -> None:
-        """Delivers a source's unapplied events to its projections, or handles a changed companion entry."""
+        """Handles a due entry: delivers a source's new events, rechecks a projection's gaps, or starts a projection."""
         if key.key.endswith(GAPS_MARK):
             self.gaps.verify(owner_of(key))
         elif SEPARATOR in key.key:
@@ -209,7 +210,7 @@ class Projections:
         self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
 
     def _check(self, task: Task) -> None:
-        """Delivers the next events of a task, unless some are in flight or its retry is not due."""
+        """Delivers one source's next events to one handler, unless some are in flight or a retry is not due yet."""
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()
         if not self.sources.owns(task.following) or task in lane.batches:
@@ -265,7 +266,8 @@ class Projections:
         found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_ACTOR_MAX)
         wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
         if found.events and not wanted:
-            # An event that no majority has confirmed may still be replaced by another, so it is read again.
+            # Remember that these events are unwanted, but only as far as a majority has confirmed them. A later event
+            # may still be replaced by a wanted one, so it must be read again.
             self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
             if self._passed[task][1] > after and found.events[-1][0] < found.last:
                 self._schedules.note(0, task.source)
@@ -275,7 +277,7 @@ class Projections:
     # --- for operators
 
     def stuck(self) -> Iterator[tuple[Task, str]]:
-        """Yields the tasks of this node that make no progress, with the reason."""
+        """Yields each (handler, source) pair on this node that makes no progress, with the reason."""
         for actor, owned in list(self.sources.owned.items()):
             for following, reason in owned.ambiguous.items():
                 yield Task(following, EntryKey(actor.system, following.follow.source, OPAQUE_TYPE)), reason
@@ -312,7 +314,11 @@ class Projections:
         self._requests.answered(ticket, is_confirmed=is_confirmed)
 
     def _read_offset(self, task: Task, life: int) -> None:
-        """Reads an offset from a majority, because it is in a companion entry that may be stale on this node."""
+        """Reads a handler's offset from a majority, then delivers the next events.
+
+        This is needed if the offset was moved from the projection's state to its own entry, whose local copy may be
+        stale.
+        """
         following, source = task
         activation = self._activations.get(following.state)
         ballot = 0 if activation is None else activation.claim.ballot.counter
@@ -330,7 +336,7 @@ class Projections:
         self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns)
 
     def _confirm(self, task: Task, page: _Page, asked_under: int) -> None:
-        """Delivers events once a majority has confirmed the value that contains them."""
+        """Delivers a page of events, after making sure that a majority has the source's write that produced them."""
         if page.is_settled:
             self._deliver(task, page, asked_under)
             return
@@ -349,8 +355,8 @@ class Projections:
             if is_confirmed:
                 self._deliver(task, page, asked_under)
             elif has_new_ballot():
-                self._ended(task, "")  # the events of the later activation are read next
-            else:  # rewrite the value, because another activation might otherwise continue without these events
+                self._ended(task, "")  # the source has a new activation, so read its events again
+            else:  # rewrite the state, or a new activation of the source might not find these events
                 update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // MS_NS, wants_value=False)
                 self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=written_again)
 
@@ -405,7 +411,8 @@ class Projections:
             self.gaps.applied(task.following, task.source, life, place, place)
             if skip_cause:
                 self.gaps.add(task.following, task.source, life, (place, place, 1), skip_cause)
-        elif batch.failure is None or answer.code is not ErrorCode.UNDONE:  # the events after a failure are undone
+        # Record the failure that is the cause, not the `undone` errors of the events after it.
+        elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
             batch.failure = answer
             batch.failed = None if is_transient(answer) else (life, place)
         if not batch.unanswered:

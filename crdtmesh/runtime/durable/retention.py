@@ -26,12 +26,13 @@ from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 SWEEP_MARK: Final = f"{SEPARATOR}ageing"
 """The suffix of the key under which the next sweep of an actor or template is scheduled."""
 
-# The states in one batch (about 5 ms), and the pause between batches. A million states take three hours.
+# How many states a sweep checks at once (about 5 ms), and the pause between such batches. A sweep of a million states
+# takes about three and a half hours.
 _AT_ONCE: Final = 16
 _PAUSE_NS: Final = 200_000_000
 
-# The most consecutive writes of one state. The first write truncates its history, and each later write removes some
-# blocks.
+# The most empty updates that one sweep makes to a state. The first truncates the history, and each further update
+# deletes a limited number of the truncated blocks.
 _WRITES_MAX: Final = 8
 
 _MS_NS: Final = 1_000_000
@@ -67,9 +68,9 @@ class RetentionSweep:
             self._schedule_next(key)
 
     def due(self, key: EntryKey) -> None:
-        """Checks the next states of an actor or template."""
+        """Continues the sweep of an actor or template: checks the next batch of states for expired events."""
         history_ms = self._history_ms.get(key, 0)
-        if not history_ms:  # a host declares it without a history now
+        if not history_ms:  # the actor was declared again, without a history
             self._history_ms.pop(key, None)
             return
         left = self._left.get(key) or self._states(key.system, key.key.removesuffix(SWEEP_MARK))
@@ -103,7 +104,7 @@ class RetentionSweep:
         yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
 
     def _truncate(self, state: EntryKey, history_ms: int, writes: int) -> None:
-        """Writes a state again until it has no expired events, at most `writes` times."""
+        """Makes empty updates to a state, at most `writes` of them, until its expired events have been deleted."""
         kernel = self._kernel
         if not (writes and may_truncate(kernel)):
             return

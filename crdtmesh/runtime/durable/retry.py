@@ -15,7 +15,10 @@ from crdtmesh.runtime.refusals import is_final, told
 MS_NS: Final = 1_000_000
 
 TRANSIENT_DELAY_MS: Final = 5_000
-"""Pause after a transient failure. A host that connects ends the pause early."""
+"""The pause before a task is retried after a transient failure, such as a missing host.
+
+The pause ends early if a host connects.
+"""
 
 UPGRADE_MS_MAX: Final = 24 * 3_600_000
 """How long after its due time a task is retried if its host lacks the action.
@@ -59,10 +62,11 @@ class Defaults(NamedTuple):
     no_host_ms: int = TRANSIENT_DELAY_MS
 
 
-# The limit stops a call from crashing its host forever. A host that merely restarts uses up only a few attempts.
+# By default, a call that reached its handler is retried only if it was interrupted, for example by the death of its
+# host. The limit of nine attempts stops a call that crashes every host, and leaves room for a few ordinary restarts.
 CALL_DEFAULTS: Final = Defaults(RetryPolicy(attempts=9, backoff_ms=5_000, max_backoff_ms=5_000, jitter=0.0))
 
-# Redelivered after 1, 2, 4 ... seconds: four minutes in total.
+# A message that fails is redelivered after 1, 2, 4 ... 128 seconds, and becomes a dead letter after about four minutes.
 MESSAGE_DEFAULTS: Final = Defaults(
     RetryPolicy(attempts=9, backoff_ms=1_000, max_backoff_ms=128_000, jitter=0.0), retries_errors=True, no_host_ms=100
 )

@@ -28,18 +28,24 @@ __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "s
 
 _TYPE: Final = "LWWRegister"
 
-# An older node's call that is due within this time of being written counts as having no delay. The tolerance is needed
-# because the due time and the write time come from separate clock readings.
+# Older nodes do not mark calls that have no delay. Such a call is recognized by a due time at most this long after the
+# time of its write. A tolerance is needed because the two times are separate clock readings.
 _AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
-"""The default pause of `again`. It is monotonic, so that correcting a wall clock does not extend it."""
+"""The default pause before `ScheduledCalls.again` makes a key due again.
+
+It runs on the monotonic clock, so setting the wall clock back does not extend it.
+"""
 
 SLICE: Final = 1_000
-"""Due keys handled in one loop iteration. Each takes about 10 µs."""
+"""The most due keys that are handled in one loop iteration. Each takes about 10 µs."""
 
 CLEARED_BYTES_MAX: Final = 1 << 20
-"""The most payload bytes that one event removes. The limit is needed because a removal contains the whole message."""
+"""The most payload bytes of tasks that are removed in one replication event.
+
+The operation that removes a message from its set repeats the whole message, so a large batch must be split.
+"""
 
 # The number of fields that `durable_calls.plain` writes before the `CallDetails`.
 _CALL_FIELDS: Final = 6
@@ -88,8 +94,9 @@ class ScheduledCalls:
         """Returns a call's due time, or 0 if the call has no delay.
 
         Args:
-            has_old_nodes: the writer may be a node that sets no `NO_DELAY_MARK`. If its clock was far ahead, the time
-                of the write shows that the call has no delay.
+            has_old_nodes: the call may come from an older node, which sets no `NO_DELAY_MARK`. If that node's clock was
+                far ahead, the due time is far in the future. The call is then recognized as having no delay by a due
+                time that is close to the timestamp of its write.
         """
         at_ms = due_time_of(key)
         if has_old_nodes and at_ms > now_ms + DRIFT_MS_MAX:
@@ -108,11 +115,14 @@ class ScheduledCalls:
         heappush(self._again, (now_ns + after_ns, key))
 
     def recheck_times(self) -> dict[EntryKey, int]:
-        """Returns when each pause of `again` ends, by the monotonic clock."""
+        """Returns, for each key that was passed to `again`, when it becomes due by the monotonic clock."""
         return {key: at_ns for at_ns, key in self._again}
 
     def due(self, *, now_ns: int, now_ms: int) -> Iterator[EntryKey]:
-        """Removes and yields up to `SLICE` keys that are due. A later time of the same key stays scheduled."""
+        """Removes and yields up to `SLICE` keys that are due.
+
+        A key that is also scheduled for later is yielded again then.
+        """
         for _ in range(SLICE):
             if self._due and self._due[0][0] <= now_ms:
                 heap, now = self._due, now_ms
@@ -130,7 +140,7 @@ class ScheduledCalls:
         return self._due[0][0] if self._due else None
 
     def next_ns(self) -> int | None:
-        """Returns when the next pause ends, by the monotonic clock."""
+        """Returns when the next key that was passed to `again` becomes due, by the monotonic clock; None if none."""
         return self._again[0][0] if self._again else None
 
     def find(self, key: EntryKey) -> ScheduledCall | None:
@@ -181,11 +191,12 @@ def is_client_call(key: EntryKey) -> bool:
 
 def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:
     """Returns the call in an entry's value, or None if the value is not a call."""
-    if isinstance(value, bytes):  # a cron occurrence, which is copied more often than it is read
+    if isinstance(value, bytes):  # cron calls are stored encoded, because they are copied more often than read
         value = decode(value)
     if not isinstance(value, tuple | list):
         return None
-    # The pattern has no `*about`, because compiled code would then match lists only. Older calls have no details.
+    # The optional details are read separately, because with a starred name in the pattern, mypyc's code would match
+    # only lists and not tuples. Calls from older nodes have no details.
     about = about_in(value[_CALL_FIELDS] if len(value) > _CALL_FIELDS else None)
     match value[:_CALL_FIELDS]:
         case (

@@ -58,11 +58,14 @@ overdue before any host has had time to connect.
 """
 
 _WAIT_MS_MAX: Final = 5_000
-"""The longest sleep before a due time, because no event reports that the other voters' clocks were set forward."""
+"""The longest time that the scheduler sleeps while a call is pending.
+
+Due times follow the voters' median clock, which can jump forward without any event on this node.
+"""
 
 
 class Scheduler:
-    """The timers and due times of one node.
+    """Starts this node's durable and timed work when it is due: calls, messages, schedules, timers and projections.
 
     Attributes:
         due_ms: when `tick` must run, by this node's wall clock, which may jump; NEVER_NS for never.
@@ -138,11 +141,13 @@ class Scheduler:
             (is_sweep, self._retention.due),
             (is_followed, self.projections.due),
         )
-        # The latest call of each timer.
+        # For each timer, the number of its latest call. A timer does not fire while that call is in flight.
         self._timer_calls: dict[tuple[ActorAddress, str], int] = {}
-        # The local actors whose schedules need no activation. A dict keeps their order.
+        # The locally hosted actors that declare cron schedules and are not templates or pools. Their schedules start
+        # without an activation. The dict is an ordered set.
         self._with_crons: dict[ActorAddress, None] = {}
-        # Cancellations from other nodes that this node has postponed once, to let their writer execute them first.
+        # Stored cancellation requests from other nodes that this node has postponed once, so that the node that wrote
+        # them can execute them first.
         self._deferred: set[EntryKey] = set()
         self.list = CallList(
             kernel,
@@ -175,7 +180,8 @@ class Scheduler:
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
             if definition.timers and definition.is_eager and not (definition.is_stateful or definition.has_instances):
-                # Only stateful actors are activated when they are registered, which starts their timers.
+                # Timers normally start at activation, but an eager stateless actor is not activated at registration.
+                # Its timers are registered here instead.
                 self._timed.remember(definition.address, wall_ms=self._kernel.wall_ms)
         self.owners_changed()
 
@@ -222,7 +228,10 @@ class Scheduler:
         self._arm()
 
     def companion_changed(self, key: EntryKey, touched: Touched) -> bool:
-        """Handles a change of a companion entry. Returns True if it holds tasks and so needs no further handling."""
+        """Handles a change of a hidden entry that belongs to a state.
+
+        Returns True if the entry holds a durable call, a dead letter or messages, and so concerns no other component.
+        """
         if is_dead_letter(key):
             self.dead_letters.changed(key)
             return True
@@ -347,7 +356,7 @@ class Scheduler:
             if is_its(key):
                 take(key)
                 return
-        call = None if job_in(key) else self.schedules.find(key)  # `jobs` starts a job, by its record
+        call = None if job_in(key) else self.schedules.find(key)  # jobs are started by the package `jobs`
         if call is None:
             return
         if call.action == CANCEL_COMMAND:
@@ -358,7 +367,8 @@ class Scheduler:
     def _cancel(self, request: ScheduledCall) -> None:
         """Executes a turn's cancellation.
 
-        Only the node that wrote the cancellation is sure to have the named calls, so other nodes wait first.
+        The node that wrote the cancellation executes it at once, because only that node is sure to have the calls that
+        it names. Other nodes execute it after a pause, in case the writer has stopped.
         """
         replica = self._kernel.replica
         view = replica.read(request.key)
@@ -392,7 +402,10 @@ class Scheduler:
     # --- timers
 
     def _is_at_work_for(self, actor: ActorAddress) -> bool:
-        """Whether this node runs an actor's projections and retention. A read-only node could record no progress."""
+        """Whether this node runs an actor's projections and history retention.
+
+        It must own the actor, and be neither shutting down nor read-only, because it has to store its progress.
+        """
         return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     def _take_over(self) -> None:
@@ -416,8 +429,10 @@ class Scheduler:
             self._timers.stop(actor)
             self._timer_calls.pop((actor, action), None)
             if definition is not None and definition.state is StateKind.MERGED:
-                return  # the call would run here, and the new owner has started the timer from the registry
-            # This call activates the actor at its new owner, which continues the timers.
+                # A CRDT actor would run this call locally. Skip it, because the new owner runs the timer already.
+                return
+            # This node no longer owns the actor. One last call activates it at its new owner, which starts the timers
+            # there.
             self._workflows.call(actor, action, NOOP_URL, b"", CallExtra({}, actor), now_ns=self._kernel.now_ns)
             return
         if definition is not None and action not in dict(definition.timers):

@@ -51,7 +51,7 @@ class ScheduledCall(NamedTuple):
 
     @property
     def asked_ms(self) -> int:
-        """The due time to show in lists. For a task without a due time of its own, it is the time of the request."""
+        """The time that lists show for the task: its due time or, for a job, the time when it was submitted."""
         asked_ms = self.about.notes.get(ASKED_NOTE)
         return asked_ms if isinstance(asked_ms, int) else self.at_ms
 
@@ -81,7 +81,7 @@ class Partition(NamedTuple):
 
 
 class Source(Protocol):
-    """Reads the stored tasks of one kind, calls or messages, and hands the due tasks to the dispatcher."""
+    """Supplies the dispatcher with the due tasks of one kind: calls or messages."""
 
     def take_woken(self) -> Iterable[Partition]:
         """Returns the partitions that have gained due tasks, or lost their last task, since the previous call."""
@@ -103,13 +103,13 @@ class Source(Protocol):
         """Records that an attempt begins. Returns metadata for this attempt only, which may choose its host."""
 
     def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
-        """Records that an attempt has ended or was recalled."""
+        """Records that an attempt has ended, or was taken back from a mailbox before it ran."""
 
     def put_back(self, partition: Partition, task: ScheduledCall) -> None:
         """Makes a task that was taken available again, unless it has been removed."""
 
     def is_open(self, task: ScheduledCall) -> bool:
-        """Whether the task is still stored at this node."""
+        """Whether the task is still stored at this node, that is, it was not completed, cancelled or dead-lettered."""
 
 
 def due_time_of(key: EntryKey) -> int:

@@ -17,11 +17,13 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _SEPARATOR: Final = "\x1f"
-# Names cannot contain the separator, so these keys collide with no others.
+# The key prefix of the registry's entries in `_mesh`. No name may contain the separator, so these keys cannot collide
+# with others.
 _PREFIX: Final = f"timed{_SEPARATOR}"
 _TYPE: Final = "EWFlag"
 
-# Actors checked in one loop iteration. Each costs one hash of about 1 µs for every node that offers it.
+# The most actors whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
+# offers the actor.
 SLICE: Final = 1_000
 
 
@@ -37,7 +39,7 @@ class TimerRegistry:
             self.changed(key)
 
     def remember(self, actor: ActorAddress, *, wall_ms: int) -> None:
-        """Registers an actor's timers. A read-only node does nothing here; the actor's caller gets the error."""
+        """Records in the replicated state that an actor's timers are running. Does nothing on a read-only node."""
         if actor not in self._known:
             self._update(actor, "enable", wall_ms)
 
@@ -45,7 +47,8 @@ class TimerRegistry:
         """Unregisters a stopped or deleted actor. No node runs its timers until it is activated again."""
         if actor in self._known:
             self._update(actor, "disable", wall_ms)
-            # Removed now and not when the change is reported, because the actor may be activated again before that.
+            # Forget the actor now, without waiting for the replica's change event. Otherwise `remember` would do
+            # nothing if the actor is activated again in between.
             self._known.pop(actor, None)
 
     def _update(self, actor: ActorAddress, operation: str, wall_ms: int) -> None:

@@ -15,18 +15,21 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
 
 REQUEST: Final = "reaches\x1f"
-"""The prefix of the request's payload; the name of the missing node follows."""
+"""The payload prefix of the request "do you have a link to this node?". The node's name follows."""
 
 LINKED: Final = b"linked"
 UNLINKED: Final = b"unlinked"
 
 ASK_NS: Final = 1_000_000_000
 VALID_NS: Final = 3_000_000_000
-"""The voters are asked once per `ASK_NS` at most, and an answer counts for `VALID_NS` from the time of the request."""
+"""The voters are asked about a missing node at most once per `ASK_NS`.
+
+A voter's response is valid for `VALID_NS`, counted from the time of the request.
+"""
 
 
 class Witnesses:
-    """Collects the voters' reports about missing nodes, on demand.
+    """Asks the voters whether they have a link to a node that seems dead, before this node takes over its work.
 
     Attributes:
         listeners: called when a voter has reported that it has no link to a node.
@@ -61,7 +64,7 @@ class Witnesses:
             reports = self._reports.setdefault(node, {})
             if payload == LINKED:
                 reports.pop(voter, None)
-            elif payload:  # an older node responds with its list of calls, which counts as "no link"
+            elif payload:  # an older node sends its list of calls instead, which counts as "no link"
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
                 for listener in self.listeners if is_news else ():

@@ -30,7 +30,8 @@ from crdtmesh.runtime.registry.kernel import Kernel
 DEFAULT_ACTION: Final = "receive"
 """The action that a message runs if neither the message nor the subscription names an action."""
 
-# Separates an old action from its replacement in a stored rename. The replacement is empty if it is unknown.
+# When a subscribing action is renamed, the old and the new name are stored in one string, with this separator. The new
+# name is empty if it is unknown.
 _RENAMED_TO: Final = "\x1f"
 
 # The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
@@ -53,12 +54,13 @@ class Channels:
         self._of_instances = SubscriptionSets(kernel, "channel")
         self._former = SubscriptionSets(kernel, "former listener")
         self.has_backlog: Callable[[Group], bool] = lambda _: False
-        # The subscriptions of offered named actors; None if this has to be rebuilt.
+        # A cache of the subscriptions of the named actors that have a host on any live node; None if it must be
+        # rebuilt.
         self._offered: dict[Topic, dict[ActorAddress, str]] | None = None
         self._groups: dict[Topic, list[Group]] = {}
         self._groups_version = 0
-        # Actors whose durable subscriptions may differ from their local definition; the value is True if that
-        # definition was just declared.
+        # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
+        # is True if a host has just declared that definition.
         self._unsettled: dict[ActorAddress, bool] = {}
 
     # --- lookups
@@ -82,7 +84,8 @@ class Channels:
     def _groups_of(self, topic: Topic) -> list[Group]:
         stored = [*self.durable.of_topic(topic), *self._of_instances.of_topic(topic)]
         actors = {group.actor for group in stored}
-        # An offer may arrive before the stored subscription does.
+        # A node's announcement of an actor may arrive before the actor's stored subscription, so include announced
+        # subscribers too.
         stored += [Group(actor, action) for actor, action in self._offers_of(topic).items() if actor not in actors]
         found: dict[Group, Group] = {}
         for actor, action in stored:
@@ -99,7 +102,7 @@ class Channels:
         return self._offered.get(topic, {})
 
     def current_action(self, group: Group) -> str:
-        """Returns the action that takes a group's messages now: the stored action, unless it was renamed."""
+        """Returns the action that now gets a consumer group's messages: `group.action`, or its new name if renamed."""
         actor, action = group
         named = declared_as(actor)
         offer = self._hosts.definition(named) or self._remote_offers.offer(named)
@@ -128,7 +131,10 @@ class Channels:
         self._offered, self._groups = None, {}
 
     def changed(self, key: EntryKey, touched: Touched) -> bool:
-        """Handles a change of an entry in the system `_mesh`. Returns True if former action names have changed."""
+        """Updates the subscriptions after an entry of `_mesh` has changed.
+
+        Returns True if the records of renamed actions have changed, so that backlogs may belong to other actions now.
+        """
         self._of_instances.changed(key, touched)
         version = self._former.version
         self._former.changed(key, touched)
@@ -137,14 +143,16 @@ class Channels:
                 self._unsettled.setdefault(actor, False)
             has_ended = Channel(topic, action) not in self.durable.of_actor(actor)
             if has_ended and self.has_backlog(Group(actor, action or DEFAULT_ACTION)):
-                with suppress(ReplicationError):  # older nodes end a renamed subscription without recording its name
+                # An older node that renames an action ends the subscription without recording the old name. Record it
+                # here, so that the backlog can be passed on to the new action.
+                with suppress(ReplicationError):
                     self._record_former(actor, topic, [action], [])
         return version != self._former.version
 
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Subscribes an instance of a template when it is activated."""
         if definition.channels and definition.address.parent:
-            with suppress(ReplicationError):  # a read-only node reports its state in the reply to the call
+            with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
                 for topic in dict.fromkeys(channel.topic for channel in definition.channels):
                     self._replace(self._of_instances, definition, topic)
 
@@ -156,7 +164,10 @@ class Channels:
         self.offers_changed()
 
     def offers_changed(self) -> None:
-        """Makes stored subscriptions match the local definitions. Complexity: O(actors for which they differ)."""
+        """Updates the stored subscriptions of the actors whose local definition may differ from them.
+
+        Complexity: O(such actors).
+        """
         if not self._kernel.keeps_work:
             return
         with suppress(ReplicationError):
@@ -195,8 +206,8 @@ class Channels:
         if ended and wanted:
             self._record_former(actor, topic, ended, begun)
         if ended or begun:
-            # Every wanted action is added again, so that two nodes that remove each other's actions never leave the set
-            # empty.
+            # Add all wanted actions, not only the new ones. During a deployment two nodes may remove each other's
+            # actions concurrently, which would otherwise leave the actor without a subscription.
             sets.change(actor, topic, add=wanted, remove=ended)
 
     def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:

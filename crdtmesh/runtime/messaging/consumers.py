@@ -24,26 +24,35 @@ from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
 WINDOW_MAX: Final = 64
-"""The most messages that one consumer may hold. This equals a host's window for one actor."""
+"""The most unacknowledged messages that one consuming host may hold.
+
+This equals the default number of turns that one actor may have in flight at a host (`window_max`).
+"""
 
 WINDOW_MIN: Final = 2
-"""A consumer may always hold this many messages, so that slow consumers in its group cannot starve it."""
+"""A consuming host may hold this many messages even if its group's shared in-flight limit is used up.
+
+Otherwise slow hosts could take the whole limit and starve the others.
+"""
 
 WINDOW_MEAN: Final = 32
-"""The average number of messages in flight for each consumer, if a group has several consumers.
+"""A group's shared limit on unacknowledged messages is this number for each consuming host, or `WINDOW_MAX` if more.
 
-It is less than `WINDOW_MAX`, so that a remote consumer can hold more than the average. That makes up for its longer
-round trip and gives it an equal share.
+It is below `WINDOW_MAX` so that a host on another node can hold more than the average. Such a host needs more messages
+in flight for the same throughput, because its round trip is longer.
 """
 
 GROUP_WINDOW_MAX: Final = 256
-"""The dispatcher's in-flight limit for one actor. Each consumer gets a share, so stuck consumers cannot fill it."""
+"""The most messages in flight for one consumer group, which equals the dispatcher's limit for one actor.
+
+Each host may use only its equal share, so that hosts that never acknowledge cannot use up the limit.
+"""
 
 STALLED_NS: Final = 1_000_000_000
 
 
 class Consumer(NamedTuple):
-    """One host of a shared group: the name of its node, and that node's number for the host."""
+    """A host that shares a subscriber's messages with other hosts: its node's name, and that node's id for the host."""
 
     node: str
     host: int
@@ -63,7 +72,7 @@ def shared_actions(definition: ActorDefinition) -> list[str]:
 
 
 def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
-    """Returns a copy of this node's offer of an actor that also lists the local consumers of its shared groups."""
+    """Adds to this node's announcement of an actor the local hosts that can take a share of the actor's messages."""
     definition = hosts.definition(offer.address) if offer.channels else None
     actions = [] if definition is None else shared_actions(definition)
     if not actions:
@@ -76,7 +85,7 @@ def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
 def consumers_of(
     group: Group, node: str, hosts: Hosts, remote_offers: RemoteOffers, linked: Collection[str]
 ) -> list[Consumer]:
-    """Returns the reachable consumers of a group; none if the group is not shared."""
+    """Returns the reachable hosts that share a consumer group's messages; [] if its messages are not load-balanced."""
     definition = hosts.definition(group.actor)
     if definition is None or group.action not in shared_actions(definition):
         return []
@@ -87,7 +96,10 @@ def consumers_of(
 
 
 class Balancer:
-    """Chooses consumers for a shared group, at the owner of its queue. It is truthy while messages are in flight."""
+    """Distributes a consumer group's messages over its hosts, round-robin and within each host's in-flight limit.
+
+    It runs on the node that delivers the group's messages, and is truthy while any message is in flight.
+    """
 
     def __init__(self) -> None:
         self._position = 0
@@ -95,7 +107,8 @@ class Balancer:
         # By consumer: from when it counts as stalled, and until when it is avoided after a failure.
         self._stalled_ns: dict[Consumer, int] = {}
         self._avoided_ns: dict[Consumer, int] = {}
-        # Set by `offer`: the consumers that get messages, the window of each, and the room in their common window.
+        # `offer` sets these fields for `assign`: the consumers that may get messages, the in-flight limit of each, and
+        # how many more messages their shared limit allows.
         self._active: list[Consumer] = []
         self._window = self._spare = 0
 
@@ -114,7 +127,7 @@ class Balancer:
         return min(free, max(self._spare, assured))
 
     def assign(self, *, now_ns: int) -> Consumer | None:
-        """Returns the consumer of the next message, or None if `offer` got no consumers."""
+        """Chooses the host for the next message, and counts the message as in flight. None if there are no hosts."""
         active = self._active
         if not active:
             return None

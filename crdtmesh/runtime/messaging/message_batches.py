@@ -23,14 +23,18 @@ from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast
 
 COPIES_MAX: Final = COMPANIONS_PER_EVENT_MAX
-"""The most message copies that wait to be written. They fit into one event even if each is in a block of its own."""
+"""The most message copies (one for each consumer group) that are collected before they are written.
+
+This many fit into one replication event, even if each copy goes into a different entry.
+"""
 
 
 class MessageBatches:
     """The messages that were accepted in this loop iteration and are not written yet.
 
-    At most `COPIES_MAX` copies and `BYTES_MAX` bytes wait, and a backlog can exceed its limits by that much. A larger
-    message is written alone, so that its rejection affects no other message.
+    At most `COPIES_MAX` copies and `BYTES_MAX` bytes are collected. They do not count toward a backlog's limits until
+    they are written, so a backlog can exceed its limits by that much. A message above these sizes is written alone, so
+    that its rejection affects no other message.
     """
 
     def __init__(self, kernel: Kernel, channels: Channels, replies: Replies) -> None:
@@ -73,7 +77,8 @@ class MessageBatches:
 
     def _write(self, system: str, topic: str, turns: list[Turn]) -> None:
         parts = parts_beside(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
-        # A subscription that has ended in the meantime has dropped its backlog, and must not get a new one.
+        # Leave out the copies for subscriptions that have ended since the message was accepted. Their backlog was
+        # dropped, and nobody would consume a new one.
         subscribers = {group.actor for group in self._channels.groups(system, topic)}
         parts = [part for part in parts if (group := group_of(part[0])) is not None and group.actor in subscribers]
         if parts:

@@ -31,7 +31,10 @@ from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress
 
 MESSAGES_MAX: Final = 64
-"""The most messages in a block. A block is decoded as a whole, which takes 0.1 ms. Larger blocks save no memory."""
+"""The most messages in one replicated entry (a *block*).
+
+A block is decoded as a whole, which takes 0.1 ms at this size. Larger blocks would take longer and save no memory.
+"""
 
 BYTES_MAX: Final = 64 << 10
 
@@ -42,7 +45,8 @@ _SEPARATOR: Final = "\x1f"
 # is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
-# Open blocks that this node remembers, at about 500 bytes each. If one is forgotten, the next message opens another.
+# The most partly filled blocks that this node keeps appending messages to, at about 500 bytes of bookkeeping each. If
+# one is forgotten, its group's next message simply starts a new block.
 _OPEN_MAX: Final = 4_096
 
 
@@ -108,7 +112,7 @@ def head_of(element: bytes) -> tuple[int, bytes]:
 
 
 def time_ms(place: int) -> int:
-    """Returns when the message at a position was published, in Unix milliseconds."""
+    """Returns a message's publish time in Unix milliseconds: the high bits of its position (`Message.place`)."""
     return place >> _NUMBER_BITS
 
 
@@ -122,7 +126,7 @@ def group_of(block: EntryKey) -> Group | None:
 
 
 def began_at(block: EntryKey) -> int:
-    """Returns a lower bound for the positions of the messages in a block."""
+    """Returns the position of the message that started a block, read from its key. No message in it is earlier."""
     text = block.key.partition(CALLS_MARK)[2].partition(_SEPARATOR)[0]
     try:
         return int(text[:16], 16) << _NUMBER_BITS | int(text[16:], 16)
@@ -142,7 +146,7 @@ def block_of(message: EntryKey) -> tuple[EntryKey, bytes]:
 
 
 class Blocks:
-    """Assigns positions and blocks to the messages that this node writes.
+    """Gives each message that this node publishes a position, which orders it, and a block in which it is stored.
 
     Args:
         shard_of: returns the number of the shard that a key belongs to.
@@ -156,7 +160,11 @@ class Blocks:
         self._open: dict[tuple[int, Group], tuple[EntryKey, int, int]] = {}
 
     def saw(self, place: int, *, wall_ms: int | None) -> None:
-        """Advances the position counter to a stored message's position, unless that is far ahead of `wall_ms`."""
+        """Makes sure that this node's next message is ordered after a stored message with this position.
+
+        A position far ahead of `wall_ms` comes from a wrong clock, and is ignored. With `wall_ms` None, none is
+        ignored.
+        """
         if self._place < place and (wall_ms is None or time_ms(place) <= wall_ms + DRIFT_MS_MAX):
             self._place = place
 

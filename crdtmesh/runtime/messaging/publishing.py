@@ -45,13 +45,19 @@ LINKS_NS: Final = 5_000_000_000
 """How long a node that has just started waits for links to a majority before it publishes without one."""
 
 LINKS_NS_MAX: Final = 15_000_000_000
-"""The same wait if gossip shows that a majority is alive. The peers may still be in a pause between two dials."""
+"""How long a node that has just started may hold durable messages back, if gossip shows that a majority is alive.
+
+The links to these peers may take longer than `LINKS_NS`, because the peers back off between connection attempts.
+"""
 
 _CATCH_UP_NS: Final = 2_000_000_000
-"""The time that such a late link gets for catching up."""
+"""The extra time that a starting node gets to fetch the subscriptions after its links to a majority come up late."""
 
 CONFIRM_MS: Final = 2_000
-"""How long a new subscription waits for the linked nodes. A node that stays silent this long has lost its lease."""
+"""How long a new subscription waits for each linked node to confirm that it has stored the subscription.
+
+A node that is silent for this long has lost its lease, so it tries to catch up before it publishes again.
+"""
 
 _RECHECK_NS: Final = 10_000_000
 
@@ -85,7 +91,7 @@ class Publishing:
         self._lifecycle = lifecycle
         self._workflows = workflows
         self._batches = MessageBatches(kernel, channels, replies)
-        self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # 0 once it has had links to a majority
+        self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # reset to 0 once a majority is linked
         self._links_until_ns = kernel.now_ns + LINKS_NS
         # The peers that were linked when the latest catch-up round began.
         self._met: frozenset[str] = frozenset()
@@ -94,14 +100,18 @@ class Publishing:
         self._doubted_ns: int | None = None
         # Waiting requests of clients and peers, each with a function that retries it and returns True when it is done.
         self._waiting: list[tuple[Turn, Callable[[], bool]]] = []
-        # Handler results that are held back. An activation's later results are held too, because its turns take effect
-        # in order.
+        # Results of turns that publish a durable message, held back until this node knows the subscriptions. All later
+        # results of the same activation are held too, because an actor's turns must take effect in order.
         self._held: dict[Activation, list[Answer | Failure]] = {}
         kernel.lease.listeners.append(self._lease_changed)
 
     @property
     def is_ready(self) -> bool:
-        """Whether this node knows all acknowledged subscriptions, or has no way to learn of more now."""
+        """Whether this node may publish durable messages now.
+
+        That is so if it has received all subscriptions that were acknowledged anywhere, or if it has waited for its
+        peers as long as it should and cannot learn more.
+        """
         lease, now_ns = self._kernel.lease, self._kernel.now_ns
         if lease.state is not LeaseState.WAITING:
             return now_ns >= self._links_until_ns or (bool(lease.voters) and self._has_met_all())
@@ -123,8 +133,8 @@ class Publishing:
     def _has_met_all(self) -> bool:
         """Returns whether this node is linked to all live nodes, and has caught up with them since the last new link.
 
-        Just after a start, a majority is not enough. A peer that has no link to this node yet acknowledges new
-        subscriptions without waiting for this node.
+        Just after a start, catching up with a majority is not enough. A peer that has no link to this node yet
+        acknowledges a new subscription without sending it here, and that peer need not be in the majority.
         """
         linked = frozenset(self._routes.reachable)
         if not linked <= self._met:
@@ -132,7 +142,7 @@ class Publishing:
         return self._remote_offers.live <= linked and self._kernel.lease.has_caught_up_with(self._round, linked)
 
     def peer_up(self) -> None:
-        """Handles a new link."""
+        """Ends the longer wait at startup (`LINKS_NS_MAX`) if a new link completes a majority."""
         if self._starting_until_ns and self._is_majority(self._routes.reachable):
             self._starting_until_ns = 0
 
@@ -170,7 +180,7 @@ class Publishing:
         self._batches.flush()
 
     def await_ready(self, caller: CallerId, call_id: int) -> None:
-        """Replies as soon as `is_ready` is True."""
+        """Replies to a client's request as soon as this node knows all subscriptions and can publish (`is_ready`)."""
 
         def step(turn: Turn) -> bool:
             if is_ready := self.is_ready:
@@ -190,7 +200,8 @@ class Publishing:
             return False
         is_new = Channel(topic, DEFAULT_ACTION) not in self._channels.durable.of_actor(actor)
         try:
-            # Added even if it exists, so that it survives an earlier removal that has not arrived here yet.
+            # Add the subscription even if it seems to exist. Another node may have removed it without this node knowing
+            # yet, and a new add wins over that removal.
             self._channels.durable.change(actor, topic, add=[DEFAULT_ACTION])
         except ReplicationError as error:
             code, message = refusal(error)
@@ -225,7 +236,10 @@ class Publishing:
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
 
     def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:
-        """Runs a step now, and again until it returns True. With `is_ordered`, waiting requests go first."""
+        """Runs a request's `step` now, and retries it periodically until it returns True.
+
+        With `is_ordered`, the requests that are already waiting are retried first, which keeps messages in order.
+        """
         if is_ordered and self._waiting:
             self.tick(now_ns=self._kernel.now_ns)
         if not step():
@@ -284,5 +298,5 @@ class Publishing:
                         self._apply(activation.host, (), [answer])
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` is needed."""
+        """Returns when to call `tick` to retry the waiting requests and held results; None if there are none."""
         return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None

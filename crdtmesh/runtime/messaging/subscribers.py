@@ -12,8 +12,8 @@ from crdtmesh.runtime.definition import check_name
 from crdtmesh.runtime.errors import SubscriptionRefused
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
 
-# The most subscribed clients of one node. Their topics are part of its announcement, which every node stores: up to 256
-# KiB.
+# The most clients that may be subscribed at one node. Their topic names are replicated to every node, where they take
+# up to 256 KiB.
 SUBSCRIBERS_MAX: Final = 1_024
 
 

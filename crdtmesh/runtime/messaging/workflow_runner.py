@@ -70,7 +70,8 @@ class WorkflowRunner:
         self._done: dict[int, Done] = {}
         self._confirming: set[EntryKey] = set()
         self._reads: dict[int, Callable[[bytes], None]] = {}
-        # Turns that wait for a routed call, by that call's id, which is the negated number of the turn.
+        # The turns that wait for the reply to their pipe or forward. The key is that call's id: the negated turn
+        # number.
         self._routed: dict[int, Turn] = {}
         self._one_way: dict[int, tuple[ActorAddress, str]] = {}
 
@@ -115,7 +116,10 @@ class WorkflowRunner:
         self._router.take_update(self._caller, number, update, left=outbox_calls, now_ns=now_ns)
 
     def confirm(self, key: EntryKey, now_ns: int) -> None:
-        """Starts a majority confirmation of a value, unless one is already in flight."""
+        """Has a majority confirm an entry's value under this node's ballot, unless such a request is in flight.
+
+        This is an empty update, which takes a new ballot if necessary.
+        """
         if key not in self._confirming:
             self._confirming.add(key)
             update = Update(key, (), wants_value=False)
@@ -204,8 +208,9 @@ class WorkflowRunner:
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # Durable effects get here only if an older node prevents use of the outbox. The reply then waits until they
-            # are on disk.
+            # Durable calls are normally written with the turn's state. They are still in the workflow only if an older
+            # node does not support that. They were then stored just above, and the reply must wait until they are on
+            # disk.
             is_durable = any(effect.scheduled_ms for effect in workflow.effects)
             (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
         else:
@@ -214,7 +219,8 @@ class WorkflowRunner:
     def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
         """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
 
-        A durable message is already stored for the actors, so it is only sent to clients without a named subscription.
+        A durable message has already been stored for the subscribing actors and named subscriptions, so here it goes
+        only to the clients that listen without a named subscription.
         """
         publisher = source if source.name else None
         extra = CallExtra({}, publisher)
@@ -259,7 +265,7 @@ class WorkflowRunner:
         self._router.take(self._caller, (call,), now_ns=now_ns)
 
     def unroute(self, turn: Turn, now_ns: int) -> None:
-        """Cancels a turn's routed call, because the original caller no longer waits for the reply."""
+        """Cancels the pipe or forward that a turn has in flight, because the original caller no longer waits."""
         if self._routed.pop(-turn.number, None) is not None:
             self._replies.reply(turn, "", b"")
             self._router.cancel(self._caller, (-turn.number,))
@@ -279,7 +285,7 @@ class WorkflowRunner:
             if routed is not None:
                 message = failure.message
                 if _ROUTE_FAILED not in message:
-                    # In a chain of routes, only the last actor that ran is named.
+                    # In a chain of pipes and forwards, only the last actor that ran is named.
                     message = f"actor {routed.call[1]}{_ROUTE_FAILED}{message}"
                 self._replies.fail(routed, failure.code, Outcome.UNKNOWN, message)
             elif one_way := self._one_way.get(failure.id):

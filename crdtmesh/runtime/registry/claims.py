@@ -10,28 +10,30 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.runtime.state.state_lineage import NO_STAMP, WRITES_MAX
 
 REVALIDATE_NS: Final = 2_000_000_000
-"""How long an activation runs turns without a majority confirmation. This is well below five seconds, the earliest time
-after which peers declare a silent node dead. It is far above the interval between the calls of a busy actor, whose
-writes renew the confirmation at no extra cost.
+"""How long an activation may keep running turns after a majority last confirmed that its ballot is current.
+
+This is well below five seconds, the earliest time after which peers declare a silent node dead and take over its
+actors. A busy actor never has to ask, because each of its confirmed writes renews the confirmation.
 """
 
 READ_STALENESS_NS: Final = 200_000_000
-"""How long read-only calls are answered without a new majority confirmation. A busy reader thus causes only five
-requests per second. This also bounds stale reads: after this time, a preempted activation can no longer return a value
-that is older than the value that another caller has already seen.
+"""How long an activation may answer read-only calls after a majority last confirmed that its ballot is current.
+
+This bounds stale reads: if another node has taken over the actor, the old activation returns outdated values for at
+most this long. An actor that is read constantly sends only five confirmation requests per second.
 """
 
 _FOREVER: Final = 1 << 63
 
 
 class Claim:
-    """The ballot and the majority confirmations of one activation.
+    """An activation's Paxos ballot for its opaque state, and the time for which it may trust its local value.
 
-    If the state needs no majority, as with a CRDT, the claim is always fresh.
+    If the state needs no majority, as with a CRDT, there is no ballot and `is_fresh` is always True.
 
     Attributes:
         ballot: the ballot that a majority has promised; `NO_BALLOT` until all voters support ballots.
-        ballot_bytes: the encoded ballot, which is the prefix of each stamp.
+        ballot_bytes: the encoded ballot. A write's *stamp* is this prefix, followed by the number of the write.
         is_agreed: writes use a ballot, so they are totally ordered with the writes of other activations.
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
@@ -76,11 +78,11 @@ class Claim:
         return self.fresh_until_ns > now_ns and not self.needs_reload
 
     def changed(self) -> None:
-        """Records that another writer has changed the entry."""
+        """Records that another writer has changed the state. An activation with a ballot must then reload the state."""
         self.needs_reload = self.is_agreed
 
     def wrote(self, written: bytes) -> None:
-        """Records a write by this activation; `written` is its stamp."""
+        """Records a write by this activation. `written` is the write's stamp: its ballot and its number."""
         self.stamp = written
         self.write_count += 1
         if self.write_count >= WRITES_MAX and self.is_agreed:
@@ -101,8 +103,8 @@ class Claim:
     def refused(self) -> None:
         """Records that a write was preempted by a higher ballot.
 
-        This forces a reload. Waiting for the entry to change would not be enough, because the other activation's write
-        may already have arrived.
+        The activation must reload the state before its next turn. That cannot be left to `changed`, because the other
+        activation's write may already be here, in which case no further change is reported.
         """
         self.preemptions += not self.is_refused
         self.is_refused = self.needs_reload = True

@@ -57,7 +57,10 @@ class Conflicts:
                 raise DefinitionConflict(message, actor=address, nodes=nodes)
 
     def found(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
-        """Returns (actor, node, message) for each new conflict with another node. Complexity: O(offers)."""
+        """Compares the actors that other nodes offer with the local definitions. Complexity: O(offers).
+
+        Returns (actor, node, message) for each conflict that the previous call did not find.
+        """
         now: set[Conflict] = set()
         new = []
         for node in sorted(offers):

@@ -18,7 +18,7 @@ from crdtmesh.runtime.registry.records import Host
 
 
 class Hosts:
-    """Hosts and definitions of one node."""
+    """The hosts that are connected to this node, and the actor definitions that they have registered."""
 
     def __init__(self, definitions_max: int, window_max: int) -> None:
         self._window_max = window_max
@@ -89,10 +89,10 @@ class Hosts:
             host.is_finishing = True
 
     def retire_replaced(self) -> list[Host]:
-        """Withdraws an actor from hosts that are shutting down, if a host that stays declares it too.
+        """Takes actors away from hosts that are shutting down, if another local host that stays declares them too.
 
-        After a reload, calls must reach the new code at once, while the old host finishes its jobs. Returns the hosts
-        that lost an actor.
+        When code is reloaded, the old and the new host overlap. Calls must reach the new host at once, while the old
+        host finishes its jobs. Returns the hosts that lost an actor.
         """
         changed = []
         for host in self._by_id.values():
@@ -148,7 +148,7 @@ class Hosts:
         return (address.name for address in self._definitions if address.system == system)
 
     def systems(self) -> Iterator[str]:
-        """The system of each known actor."""
+        """Yields the system name of each known actor, with duplicates."""
         return (address.system for address in self._definitions)
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:
@@ -158,7 +158,7 @@ class Hosts:
                 yield address, definition.channels
 
     def offers(self) -> list[ActorOffer]:
-        """The offers of the actors that have a host, sorted by address."""
+        """Returns what this node announces to its peers: an offer for each actor that has a host, sorted by address."""
         return [
             ActorOffer(
                 address=address,

@@ -24,7 +24,7 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 _TYPE: Final = "FWWRegister"
 
 POOL_SIZE: Final = 16
-"""Members of a pool. Each has its own mailbox, so this many calls of a pool can run at once in the whole mesh."""
+"""The number of actors in a pool. Each has its own mailbox, so this many calls can run at once in the whole mesh."""
 
 
 class Instances:
@@ -61,7 +61,10 @@ class Instances:
         return self.resolve(address).parent
 
     def spawned(self, actor: ActorAddress, templates: Sequence[str]) -> ActorAddress:
-        """Returns the address with the first known template as its parent; unchanged if no template is known."""
+        """Returns an actor's address with its parent set to the first of `templates` that is a known actor.
+
+        If none of them is known, the address is returned unchanged.
+        """
         for template in templates:
             if self.is_template(ActorAddress(actor.system, template)):
                 return actor._replace(parent=template)
@@ -114,7 +117,7 @@ class Instances:
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """Describes the other actor that has this instance's name; empty if there is none.
+        """Describes, for a message, a different actor that has the same name as this instance; "" if there is none.
 
         A call that omits the instance's parent reaches that other actor.
         """
@@ -124,7 +127,7 @@ class Instances:
         return "" if template in {None, instance.parent} else f"an instance of {template!r}"
 
     def remember(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """Stores the template of an instance, unless its name already has a template.
+        """Records in the replicated state which template an instance belongs to, unless its name is already recorded.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -146,7 +149,7 @@ class Instances:
         return True
 
     def remembered(self, key: EntryKey) -> ActorAddress | None:
-        """Returns the instance that an entry records; None if the entry is no such record or has been cleared."""
+        """Returns the instance whose spawn an entry of `_mesh` records; None for a cleared or unrelated entry."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
@@ -154,7 +157,7 @@ class Instances:
         return None if template is None else ActorAddress(system, name, template)
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
-        """Returns the system and name of an instance whose record has been cleared; None for any other entry."""
+        """Returns (system, name) if an entry of `_mesh` is the cleared record of a spawned instance; otherwise None."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)

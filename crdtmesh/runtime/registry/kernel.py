@@ -24,28 +24,31 @@ from gossip.timers import Timers
 
 
 class Need(enum.Enum):
-    """A kind of callback to a component that is constructed later. Each member's docstring describes the argument."""
+    """The callbacks by which a component reaches another component that is constructed after it.
+
+    Each member's docstring says what the callback is asked to do.
+    """
 
     PLACE = enum.auto()
-    """A turn that lost its target before it was dispatched, and must be placed again."""
+    """Choose a new host or peer for a turn that lost its target before it was dispatched."""
     LATER = enum.auto()
-    """A turn that is a delayed call, and must be stored until it is due."""
+    """Store a delayed call, given as a turn, until it is due."""
     SUBMIT = enum.auto()
-    """A turn that submits a job, which is a durable call whose result is stored."""
+    """Store a job, given as the turn that submits it. A job is a durable call whose result is stored."""
     COMMAND = enum.auto()
-    """A turn that is a command from one node to another, not a call of an action."""
+    """Execute a turn that is a command between nodes (`node_commands`), not a call of an action."""
     CONFIRM = enum.auto()
-    """The key of an entry whose value must be confirmed under a new ballot."""
+    """Take a new ballot for the entry with the given key, and have a majority confirm its value."""
     UNROUTE = enum.auto()
-    """A turn whose caller has stopped waiting. It may still have a pipe or a forward in flight."""
+    """Cancel the pipe or forward that a turn may have in flight, because the turn's caller has stopped waiting."""
     RIGHTS = enum.auto()
-    """An update that lacks rights of a bounded counter, which this node is about to reclaim."""
+    """Retry an update later. It needs a share of a bounded counter that this node held before it restarted."""
     EVENTS_LOST = enum.auto()
-    """A notice of events that are about to be truncated or deleted. Projections may not have applied them."""
+    """Record which projections will miss history events that are about to be deleted. Takes an `EventsLost`."""
     VIEW = enum.auto()
-    """A turn that calls a projection's view, which this node answers from its own copy of the rows."""
+    """Answer a turn that calls a projection's SQL view, from this node's copy of the rows."""
     ACTIVATED = enum.auto()
-    """The definition of an actor that has just been activated."""
+    """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 
 
 class Kernel:
@@ -61,14 +64,16 @@ class Kernel:
         timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the driver, in order.
         takers: the callbacks for each `Need`, in the order in which they are called.
-        awaited_rights: bounded counters whose rights this node is about to reclaim from its earlier runs.
+        awaited_rights: bounded counters of which this node held a share (its rights) before it restarted, and has not
+            reclaimed that share yet.
         view_tables: the projections for which this node's contracts declare views.
         name_of: returns the display name of a turn's caller.
         lease: says which durable work this node may start.
         is_missing: returns True if a majority has no link to the given node. Only then may that node's work be taken
             over (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
-        records_owners: all nodes have `Ability.OWNERSHIP`. Until then, owners are computed from the members.
+        records_owners: all nodes have `Ability.OWNERSHIP`, so the owners of task queues and jobs are stored. Until
+            then, each node computes the owners from the list of members.
         keeps_work: all known nodes support schedules, jobs, durable messages and histories (`abilities`). While it is
             False, requests for these features are refused or wait.
     """
@@ -97,7 +102,7 @@ class Kernel:
         return self.replica.lease.clock.median_ms(self.now_ns, self.wall_ms)
 
     def awaits_rights(self, address: ActorAddress) -> bool:
-        """Whether an actor's state is one of the `awaited_rights`."""
+        """Whether an actor's state is a bounded counter whose rights this node has yet to reclaim after a restart."""
         awaited = self.awaited_rights
         return bool(awaited) and EntryKey(address.system, state_key(address), BOUNDED_COUNTER.name) in awaited
 
@@ -106,7 +111,7 @@ class Kernel:
         self.events.append(event)
 
     def pass_on(self, need: Need, subject: Any, now_ns: int) -> None:
-        """Calls the callbacks for a need with its subject, synchronously."""
+        """Passes `subject` to each callback that `wiring` has registered for `need`, synchronously."""
         for take in self.takers[need]:
             take(subject, now_ns)
 

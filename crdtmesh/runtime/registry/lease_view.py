@@ -1,7 +1,8 @@
 """The runtime's view of the node's lease (`crdtmesh.replication.quorum.lease`): which durable work may start now.
 
-A node is *current* if a majority has answered it recently and it has caught up with a majority. A node without a
-majority starts no work during a *grace period*, and afterwards only the work that `LeaseState` allows.
+A node is *current* if a majority of the voters has answered it recently, and it has fetched the writes that a majority
+had. A node that loses its majority starts no work during a *grace period*, and afterwards only the work that
+`LeaseState` allows.
 """
 
 from collections.abc import Callable, Collection
@@ -10,12 +11,14 @@ from typing import Final
 from crdtmesh.replication.quorum.lease import Lease, LeaseState
 
 VERDICT_NS: Final = 5_000_000_000
-"""How long a node must have been current before it takes over from a missing node. Just after a partition has healed,
-its view of the members still says that healthy nodes are dead."""
+"""How long a node must have been in contact with a majority before it takes over the work of a missing node.
+
+The wait is needed because, just after a partition heals, the node's member list still shows healthy nodes as dead.
+"""
 
 
 class LeaseView:
-    """Reads the lease at the runtime's present time, and notifies listeners of changes.
+    """Says whether this node is in contact with a majority of the voters, and so which durable work it may start.
 
     Args:
         now_ns: returns the monotonic time.
@@ -33,7 +36,10 @@ class LeaseView:
 
     @property
     def state(self) -> LeaseState:
-        """Which work may start. Reading it keeps the lease renewed for a minute, as a connected host does."""
+        """The state of the lease, which decides what durable work may start.
+
+        The lease is renewed only on demand, and reading this property requests renewals for the next minute.
+        """
         now_ns, lease = self._now_ns(), self._lease
         lease.want(now_ns)
         return LeaseState.WAITING if lease.state is LeaseState.CURRENT and lease.until_ns <= now_ns else lease.state
@@ -50,7 +56,10 @@ class LeaseView:
 
     @property
     def may_run_own_work(self) -> bool:
-        """Whether this node is current, or has had no majority for the grace period."""
+        """Whether this node may run the tasks that were submitted at it.
+
+        That is so if it is in contact with a majority, or has been without a majority for the whole grace period.
+        """
         return self.state is not LeaseState.WAITING
 
     @property
@@ -61,12 +70,19 @@ class LeaseView:
 
     @property
     def since_ns(self) -> int:
-        """When the present `state` began. Failure timers must not count from an earlier time."""
+        """When the lease entered its present `state`, by the monotonic clock.
+
+        A timeout that declares another node failed must not start earlier, because this node may have been the one that
+        was partitioned.
+        """
         return self._lease.since_ns
 
     @property
     def may_take_over(self) -> bool:
-        """Whether this node has been current for `VERDICT_NS`. No listener is called when that time has passed."""
+        """Whether this node has had a majority for `VERDICT_NS`, so that it may take over the work of missing nodes.
+
+        The listeners are not called when this becomes True, so callers must poll it.
+        """
         return self.is_current and self._lease.since_ns + VERDICT_NS <= self._now_ns()
 
     @property
@@ -75,24 +91,27 @@ class LeaseView:
         return self._lease.voters
 
     def is_whole_for(self, duration_ns: int) -> bool:
-        """Whether this node has been current, and linked to every voter, for this long."""
+        """Whether this node has had a majority and a link to every voter, without interruption, for `duration_ns`."""
         return self.is_current and max(self._lease.since_ns, self._lease.whole_ns) + duration_ns <= self._now_ns()
 
     def hold(self, *, is_held: bool) -> None:
-        """Keeps the lease renewed while `is_held`."""
+        """Sets whether the lease is renewed continuously, as it is while a host is connected, or only on demand."""
         self._lease.hold(is_held=is_held, now_ns=self._now_ns())
 
     def begin_catch_up(self) -> int:
-        """Starts to fetch the events that the linked peers have now. Returns a round number for `has_caught_up`."""
+        """Starts a catch-up round, which fetches all writes that the linked peers have now.
+
+        Returns the round's number, for `has_caught_up`.
+        """
         self._lease.want(self._now_ns())
         return self._lease.begin_catch_up()
 
     def has_caught_up(self, round_number: int) -> bool:
-        """Whether this node has all events that a majority had when the round began."""
+        """Whether this node has all writes that a majority had when the given catch-up round began."""
         return self._lease.has_caught_up(round_number)
 
     def has_caught_up_with(self, round_number: int, peers: Collection[str]) -> bool:
-        """Whether this node has all events that each of these peers had when the round began."""
+        """Whether this node has all writes that each of these peers had when the given catch-up round began."""
         return self._lease.has_caught_up_with(round_number, peers)
 
     def notify(self) -> None:

@@ -45,7 +45,10 @@ class TurnKind(enum.IntEnum):
     HANDLER = enum.auto()
     """A call of a handler at a host."""
     OWN = enum.auto()
-    """A call of a handler by the node itself. It has no caller, and the effects that it requests are ignored."""
+    """A handler call that the node originates, such as `init` or `resolve`.
+
+    Nobody waits for its reply, and any further calls that the handler requests are ignored.
+    """
     READ = enum.auto()
     """A built-in read action, which the node answers."""
     UPDATE = enum.auto()
@@ -69,42 +72,42 @@ class LifecycleEvent(enum.Enum):
     """An event that changes the phase of an activation."""
 
     BOUND = enum.auto()
-    """A host was chosen."""
+    """A host was chosen for the activation."""
     LOADED = enum.auto()
     """The state has been loaded."""
     REDEFINED = enum.auto()
     """The activation must end, because its owner, host or definition changed, or the actor was stopped."""
     IDLE = enum.auto()
-    """Nothing happened for the deactivation timeout."""
+    """The actor has had no call for its deactivation timeout."""
     DRAINED = enum.auto()
-    """The last turn in flight was answered."""
+    """The host has finished the last turn in flight of an activation that is ending."""
     HOST_LOST = enum.auto()
     LOAD_FAILED = enum.auto()
     """The state could not be read from a majority."""
     AGED = enum.auto()
-    """A call is waiting, and the last majority confirmation has expired or is outdated."""
+    """A call is waiting, but the state must first be reloaded from a majority, because the local value may be stale."""
 
 
 class TimedTask(enum.IntEnum):
     """A task that the runtime runs when its timer fires. The component that knows the due time arms the timer."""
 
     RETRY = enum.auto()
-    """Retries the placement of calls that have no target."""
+    """Tries again to find a host or peer for the calls that have none."""
     RESUME = enum.auto()
-    """Requests ballots after a backoff, and retries updates that wait for a ballot."""
+    """Requests ballots for activations whose contention backoff has ended, and retries updates that wait for one."""
     MOVE = enum.auto()
     """Ends activations that another node now owns."""
     PASSIVATE = enum.auto()
     DECIDE = enum.auto()
-    """Repeats the confirmation requests for in-doubt writes."""
+    """Asks a majority again about writes whose outcome is still unknown (`turns.in_doubt_writes`)."""
     SCHEDULE = enum.auto()
     """Starts the timer calls and delayed calls that are due."""
     JOBS = enum.auto()
     """Runs the job work that is due, such as storing progress."""
     PUBLISH = enum.auto()
-    """Publishes the durable messages that waited for the node to catch up."""
+    """Publishes the durable messages that were held back until this node had learned the subscriptions."""
     REPEAT = enum.auto()
-    """Reproposes writes that were made to a linearizable register without a ballot."""
+    """Repeats, under a ballot, writes from nodes that did not know that a register is linearizable."""
 
 
 TRANSITIONS: Final = MappingProxyType(

@@ -19,7 +19,7 @@ from crdtmesh.runtime.definition import StateKind
 
 
 class Site(enum.Enum):
-    """Where a call goes."""
+    """Whether a call runs on this node, is sent to a peer, or has no reachable target."""
 
     LOCAL = enum.auto()
     PEER = enum.auto()
@@ -97,7 +97,7 @@ class Placement:
         return owner(address, nodes, self._key) or ""
 
     def owns(self, address: ActorAddress, offering: Sequence[str]) -> bool:
-        """Whether this node, which offers the actor too, is its owner."""
+        """Whether the rendezvous hash picks this node as an actor's owner, among itself and the `offering` nodes."""
         return owner(address, (*offering, self.node), self._key) == self.node
 
 

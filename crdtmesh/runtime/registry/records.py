@@ -36,15 +36,15 @@ CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
 """The fields of `messages.Call`."""
 
 STALE: Final = -1
-"""A version that no entry has. As `copy_version`, it means that the host's copy matches no known version."""
+"""A version number that no entry ever has. It marks a host's copy of a state as outdated or unknown."""
 
-# Most changed elements that are tracked for an incremental update of a host's copy. Beyond this, sending the whole
-# state costs about as much.
+# The most changed elements that are tracked in order to update a host's copy of a state incrementally. Beyond this,
+# sending the whole state costs about as much.
 TOUCHED_MAX: Final = 1_024
 
 
 class Caller:
-    """A source of calls that waits for replies: a stream or the unary calls of the edge, a peer, or this node.
+    """A party that makes calls and waits for the replies: a client connection, a peer, or this node itself.
 
     Attributes:
         id: the number that the edge assigned; None for a peer and for this node.
@@ -65,7 +65,7 @@ class Caller:
 
 
 class Turn:
-    """A call or an update, from its admission until it ends.
+    """The runtime's record of one call or state update, from its arrival until it ends.
 
     Attributes:
         number: unique on this node. It identifies the turn on a host's stream, and the call on a link.
@@ -86,19 +86,20 @@ class Turn:
         workflow: the effects that its result requests. They start when the reply may be sent.
         tried: the peers that declined the call without running it.
         place_until_ns: until when it may wait for a target; 0 if it has not had to wait.
-        stamp: identifies the latest write under a ballot that its reply depends on; empty if there is none.
+        stamp: the ballot and number of the latest write that its reply depends on; empty if there is none.
         read_check_ns: for a read-only turn, when a majority was asked to confirm the state; 0 if it was not asked.
         ballots: for a multi-entry UPDATE, the ballot under which it wrote each opaque state.
         outbox_calls: the durable calls that are written atomically with its changes.
-        carried: the outbox calls that must be relayed out of the opaque state before the reply is sent.
+        carried: outbox calls that are still embedded in the opaque state. They must be moved to entries of their own
+            before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
-        large_update: its update of a CRDT state, if that is large enough to be offloaded; None otherwise.
+        large_update: its update of a CRDT state, if that is so large that a worker thread computes it; None otherwise.
         shown: the history events, projection offsets and view rows in the write that the reply waits for. They are
             marked as confirmed once a majority has that write.
     """
 
-    # Defaults are class attributes instead of slots. Most calls set none of them, so this saves a tenth of a call's
-    # cost.
+    # The defaults are class attributes, not slots that `__init__` fills. Most calls never set them, so this saves a
+    # tenth of a call's CPU time.
     kind = TurnKind.HANDLER
     phase = TurnPhase.QUEUED
     activation: "Activation | None" = None
@@ -135,12 +136,12 @@ class Turn:
 
     @property
     def others(self) -> Sequence[Part]:
-        """The entries of a multi-entry UPDATE, except for the first."""
+        """For an update of several entries, the (key, operations) pairs after the first; otherwise empty."""
         return () if self.update is None else self.update.others
 
     @property
     def is_read_only_call(self) -> bool:
-        """Whether the turn only read a state under a ballot, and has no operation id."""
+        """Whether the turn wrote nothing, has no operation id, and asked a majority to confirm the state it read."""
         return self.read_check_ns > 0 and not self.operation_id
 
     @property
@@ -178,13 +179,14 @@ class Activation:
         write_level: the default consistency level of its writes; None for the local disk.
         unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
         asks_majority: its state is opaque, and must be loaded from a majority.
-        claim: its ballot and majority confirmations.
+        claim: its Paxos ballot, and how long it may trust its local value.
         inside: the outbox calls that are embedded in its state as of its latest write.
         archive: the progress of archiving its history events; None until it writes a history.
         offsets: for a projection, the progress of moving its offsets out of the state.
         rows: for a projection, the progress of moving its view rows out of the state.
         latest: the version, opaque state and lineage after the last turn, cached for the next turn.
-        late_answers: results from the host that wait for a majority confirmation, because the claim has expired.
+        late_answers: results that arrived from the host after the last majority confirmation had expired. They are
+            applied after a new confirmation.
         revised_ms: the earliest wall-clock time for the next revision.
         memory: the opaque state of an actor that has no stored state. It is lost when the activation ends.
         used_ns: when it last received or finished a call.
@@ -265,7 +267,7 @@ class Activation:
         self.touched = None
 
     def account(self, touched: Touched, version: int) -> None:
-        """Records that another writer changed these elements of the entry."""
+        """Records that another writer changed these elements of the state, so that the host's copy can be updated."""
         if version <= self.seen_version:
             return
         self.claim.changed()
@@ -279,7 +281,10 @@ class Activation:
         self.seen_version = version
 
     def account_own(self, version: int) -> None:
-        """Records that a turn changed the entry. The host's copy already includes that change."""
+        """Records that one of this activation's own turns changed the state.
+
+        The host's copy already has that change.
+        """
         if version > self.seen_version + 1:
             self.touched = None
         self.seen_version = version
@@ -290,7 +295,7 @@ class Activation:
         self.touched = set()
 
     def wrote(self, written: bytes, version: int) -> None:
-        """Records a write of the opaque state by this activation; `written` is its stamp."""
+        """Records that this activation wrote its opaque state. `written` is the write's stamp (ballot and number)."""
         self.claim.wrote(written)
         self.account_own(version)
 
@@ -301,7 +306,10 @@ class Activation:
 
     @property
     def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
-        """The events, offsets and rows in its latest write, which are confirmed once a majority has that write."""
+        """The history events, projection offsets and view rows that the activation's latest write contains.
+
+        Call `confirm` on each item once a majority has that write. Only confirmed data may be moved out of the state.
+        """
         if self.offsets is None and self.rows is None:
             return () if self.archive is None else (self.archive.latest,)
         return tuple([each.latest for each in (self.archive, self.offsets, self.rows) if each is not None])
@@ -312,7 +320,7 @@ class Activation:
         return self.claim.is_agreed and self.view is not None and self.view.is_detached
 
     def is_ready(self, now_ns: int) -> bool:
-        """Returns True if it is active and can start a turn without asking a majority."""
+        """Whether the activation has loaded its state and can start a turn without asking a majority first."""
         return self.phase is Phase.ACTIVE and self.claim.is_fresh(now_ns)
 
     @property
@@ -322,12 +330,12 @@ class Activation:
 
     @property
     def idle_deadline_ns(self) -> int:
-        """When it will be passivated, unless it is used before then."""
+        """When the activation will be passivated, unless it is used before then."""
         return self.used_ns + self.definition.idle_timeout_ns
 
 
 class Host:
-    """One connected host.
+    """A connected host: a process that runs the handlers of actors.
 
     Attributes:
         id: the number that the edge assigned to its stream.

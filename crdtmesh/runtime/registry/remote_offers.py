@@ -13,8 +13,8 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import Channel, Kind
 from crdtmesh.runtime.messages import ActorOffer, Offers
 
-# The most names that are compared for a suggestion. A comparison costs about 5 µs, so an unknown name costs at most 2.5
-# ms.
+# The most known names that are searched for a "did you mean" suggestion. A comparison costs about 5 µs, so a search
+# costs at most 2.5 ms.
 NAMES_COMPARED_MAX: Final = 512
 
 
@@ -63,7 +63,7 @@ class RemoteOffers:
         return self._consumers.get((actor, action), [])
 
     def actions(self, actor: ActorAddress) -> list[tuple[str, ...]]:
-        """Returns an actor's actions on each node that offers it. They differ during a deployment."""
+        """Returns one list of an actor's actions for each node that offers it. The lists differ during a deployment."""
         offers = [offer for node in self.nodes(actor) for offer in self._by_node[node]]
         return [offer.actions for offer in offers if offer.address == actor]
 
@@ -73,7 +73,7 @@ class RemoteOffers:
         return self._live
 
     def is_live(self, node: str) -> bool:
-        """Returns True if another node is known to be alive. A node that never had a host may be missing."""
+        """Whether another node is known to be alive. May be False for a live node that has never announced actors."""
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
@@ -91,7 +91,7 @@ class RemoteOffers:
         return (address.name for address in self._offers if address.system == system)
 
     def systems(self) -> Iterable[str]:
-        """The system of each actor."""
+        """Yields the system name of each actor that another node offers, with duplicates."""
         return (address.system for address in self._offers)
 
 
@@ -100,7 +100,7 @@ def hint(name: str, known: Iterable[str]) -> str:
     nearest = nearest_name(name, known)
     if nearest is None:
         return ""
-    # macOS encodes an accented letter as two code points.
+    # Two names can look the same and still differ: macOS may encode an accented letter as two code points.
     looks_same = unicodedata.normalize("NFC", name) == unicodedata.normalize("NFC", nearest)
     why = ", which looks the same but encodes its accents differently (Unicode NFC and NFD)" if looks_same else ""
     return f"; did you mean {nearest!r}{why}?"

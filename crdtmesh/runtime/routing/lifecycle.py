@@ -30,15 +30,16 @@ from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 MS_NS: Final = 1_000_000
 
-# Under memory pressure, each `relieve` evicts a tenth of the activations, so that brief pressure evicts few actors.
+# Under memory pressure, each call of `relieve` evicts a tenth of the activations. A brief peak therefore evicts few
+# actors, and lasting pressure evicts more with each call.
 EVICTION_DIVISOR: Final = 10
 
-# Activations whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
-# offers the actor, so a slice takes 10 ms in a mesh of ten nodes.
+# The most activations whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node
+# that offers the actor, so this takes 10 ms in a mesh of ten nodes.
 SLICE: Final = 1_000
 
-# The most busy activations that an eviction skips. Candidates are checked in the order of their idle deadlines, and if
-# this many of them are busy, the node counts as full.
+# The search for an idle activation to evict gives up after it has met this many busy ones. The node then counts as
+# full.
 BUSY_MAX: Final = 64
 
 
@@ -98,10 +99,11 @@ class Lifecycle:
         return activation
 
     def consumer(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
-        """Returns the activation through which one host consumes its share of a stateless actor's messages.
+        """Returns the activation through which one host consumes its share of the messages for a stateless subscriber.
 
-        This may be the actor's ordinary activation. Otherwise it is listed only in `Host.activations`, so ordinary
-        calls do not reach it. Returns None if an ordinary activation is needed and the node is at `activations_max`.
+        Every host of such an actor gets messages, so each needs an activation. On one host, that is the actor's
+        ordinary activation. The others are listed only in `Host.activations`, so ordinary calls do not reach them.
+        Returns None if the ordinary activation must be created and the node is at `activations_max`.
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
@@ -119,7 +121,7 @@ class Lifecycle:
             self._turns.offer(activation, turn, now_ns=now_ns)
 
     def keep(self, key: EntryKey, *, now_ns: int) -> Activation | None:
-        """Creates an activation without a host, so that the node itself can write a state under a ballot.
+        """Creates an activation without a host, which holds a ballot while the node itself updates a state or register.
 
         It is replaced if the actor is activated on a host. Returns None if the node is at `activations_max` and can
         evict nothing.
@@ -231,7 +233,10 @@ class Lifecycle:
             self.settle_drained(now_ns=now_ns)
 
     def owners_changed(self) -> None:
-        """Handles a change of the offers: schedules an ownership check for all activations without a CRDT state."""
+        """Schedules a check of which activations now belong to another node, after the nodes' hosted actors changed.
+
+        Activations with a CRDT state are exempt, because they may run on any node.
+        """
         self._suspects = deque(
             activation
             for activation in self.activations.values()

@@ -22,7 +22,8 @@ VERSION: Final = 1
 CALLS: Final = 0
 REPLIES: Final = 1
 
-# The most calls or replies in one message. The sender ends a message at 256 KiB, which is about 8,000 empty calls.
+# The most calls or replies in one message. The sender starts a new message at 256 KiB, which even empty calls reach at
+# about this number.
 MESSAGE_ITEMS_MAX: Final = 8_192
 
 MESSAGE_BYTES_MAX: Final = 8 << 20
@@ -42,8 +43,8 @@ METADATA_MAX: Final = 128
 
 NUMBER_MAX: Final = 1 << 63
 
-# Exclusive upper bound for `hops`. It is far above the limit for workflows, so that a call that exceeds that limit gets
-# a proper error, instead of making its whole batch malformed.
+# The decoder accepts a call's hop count (its pipes and forwards so far) only below this number. It is far above the
+# workflow's own hop limit, so that a call with too many hops fails alone, instead of making its whole batch malformed.
 HOPS_END: Final = 256
 
 

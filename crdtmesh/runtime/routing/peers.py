@@ -34,7 +34,8 @@ MESSAGE_BYTES_SOFT: Final = 256 << 10
 # Estimated overhead of a call or reply: numbers, indices and headers.
 ITEM_BYTES: Final = 32
 
-# Errors which mean that the peer has no host for the call. If the call did not run there, another node may run it.
+# The errors with which a peer declines a call, because it has no host for the actor or is shutting down. If the call
+# did not run there, another node may run it.
 MOVED: Final = frozenset({ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.DRAINING})
 
 
@@ -103,7 +104,10 @@ class PeerCalls:
         self._mark(peer)
 
     def _name_caller(self, turn: Turn) -> None:
-        """Adds a local client's name to the call's metadata, and removes any name that the client supplied itself."""
+        """Before a call goes to a peer, puts the client's authenticated name into its metadata.
+
+        Any name that the client put there itself is removed, so that a client cannot pose as another.
+        """
         extra = turn.call[6]
         if turn.caller is None or turn.caller.id is None:
             return
@@ -191,7 +195,10 @@ def _outgoing(turn: Turn, now_ns: int) -> CallTuple:
 
 
 def _call_messages(peer: str, batch: list[Turn], now_ns: int) -> list[ToPeer]:
-    """Encodes a batch, splitting it if it is too large. `_batches` does not count names and metadata."""
+    """Encodes a batch of calls, halving it until each message is within the size limit.
+
+    A batch can be too large because `_batches` estimates sizes from the payloads alone, without names and metadata.
+    """
     payload = encode_calls([_outgoing(turn, now_ns) for turn in batch], ())
     if len(payload) > MESSAGE_BYTES_MAX and len(batch) > 1:
         half = len(batch) // 2

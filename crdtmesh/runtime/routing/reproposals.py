@@ -29,7 +29,7 @@ _FALLBACK_DELAY_NS: Final = 10 * _SECOND_NS
 
 
 class Reproposals:
-    """Tracks the registers on this node that hold a write which needs a reproposal."""
+    """Finds linearizable registers that have received a write without a ballot, and has it repeated under a ballot."""
 
     def __init__(self, kernel: Kernel, router: Router, turns: Turns) -> None:
         self._kernel = kernel
@@ -40,7 +40,10 @@ class Reproposals:
         self._due_ns: dict[EntryKey, int] = {}
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """Schedules a reproposal if a changed entry needs one. Complexity: O(1), unless it has concurrent values."""
+        """If a changed register holds a losing write without a ballot, schedules its repetition under a ballot.
+
+        Complexity: O(1), unless the register has concurrent values.
+        """
         if key.type_name != REGISTER_TYPE or key in self._due_ns:
             return
         entry = self._replica.written(key)
@@ -62,7 +65,7 @@ class Reproposals:
             call = (number, address_of(key.system, key.key), "", "", b"", 0, None)
             turn = self._kernel.live[number] = Turn(number, None, call, now_ns + _ATTEMPT_NS)
             turn.kind, turn.is_one_way = TurnKind.UPDATE, True
-            turn.update = Update(key, (), wants_value=False)  # an empty update triggers the reproposal
+            turn.update = Update(key, (), wants_value=False)  # every update under a ballot first repeats the write
             self._router.place_update(turn, turn.update, now_ns=now_ns)
 
     def next_ns(self) -> int | None:

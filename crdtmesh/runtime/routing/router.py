@@ -194,7 +194,8 @@ class Router:
                 return
             agreed.append(own)
         if agreed:
-            # Queue it at an activation that is not ready. The update is placed again until all of them are ready.
+            # Every entry of the update needs an activation that has its ballot. Queue the update at one that is still
+            # loading; it is placed again after each load until all are ready.
             activation = next((own for own in agreed if not own.is_ready(now_ns)), agreed[0])
         if activation is None:
             self._turns.own_work.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -202,11 +203,14 @@ class Router:
             self.enqueue(activation, turn, now_ns=now_ns)
 
     def _defers_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
-        """Sends a request to confirm an opaque state to the actor's owner. Returns False if this node must serve it.
+        """Forwards a reader's request to confirm an opaque state to the actor's owner.
 
-        Readers make this request if a value is unconfirmed, usually because a new activation has not written yet.
-        Taking a ballot here would preempt that activation and fail its call. A request from a peer is never forwarded:
-        if this node lacks the state, it fails the request and returns True.
+        Returns False if this node must serve the request itself.
+
+        A reader makes this request if no majority has confirmed the value under its current ballot, usually because a
+        new activation has not written yet. If this node took a ballot to confirm it, it would preempt that activation
+        and fail its call. A request from a peer is never forwarded again: if this node lacks the state, it fails the
+        request and returns True.
         """
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
@@ -231,7 +235,10 @@ class Router:
         return True
 
     def await_rights(self, turn: Turn, now_ns: int) -> None:
-        """Schedules a retry of an update that lacks bounded counter rights which this node is about to reclaim."""
+        """Retries an update later, because it needs a share of a bounded counter that this node held before a restart.
+
+        The node is about to reclaim that share (its *rights*). If the update has waited too long, it fails.
+        """
         turn.activation = None
         if not self._unplaced.wait(turn, now_ns):
             self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, _RIGHTS_AWAITED)
@@ -298,7 +305,7 @@ class Router:
         return True
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
-        """Returns True, after handling the turn, if it must not be placed now.
+        """Handles a turn that must not be sent to a host or peer now, and returns True for such a turn.
 
         Such a turn calls a view, has to wait for the node's own host to connect, or is refused by `refuses_unknown`.
         """
@@ -343,7 +350,7 @@ class Router:
             self._replies.fail(turn, *problem)
             return True
         if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
-            self._turns.own_work.refuse_id(turn)  # a peer would mistake it for a durable call
+            self._turns.own_work.refuse_id(turn)  # check here, because a peer cannot tell that it came from a client
             return True
         return False
 
@@ -398,8 +405,8 @@ class Router:
             offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
             reachable=self._routes.reachable,
         )
-        # A task with a `TaskGuard` is never forwarded, because the guard works only on this node. If the actor has
-        # moved, its new node dispatches the task.
+        # A durable task for an opaque state (one with a `TaskGuard`) is never forwarded, because its check for
+        # duplicates reads this node's store. If the actor has moved, its new node dispatches the task itself.
         is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
@@ -527,7 +534,7 @@ class Router:
         self._unplaced.hurry(now_ns)
 
     def resume_tasks(self) -> None:
-        """Resumes the activations whose next task has waited for a catch-up."""
+        """Resumes the activations whose next durable task waited until this node had caught up with a majority."""
         for activation in self.pins.take_waiting():
             self._turns.pump(activation, now_ns=self._kernel.now_ns)
         self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
@@ -544,7 +551,7 @@ class Router:
             if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
                 continue
             if not turn.is_due:
-                if turn.is_void:  # its caller has an error already, but its host may never answer
+                if turn.is_void:  # it was discarded and its caller was told, but the host may still hang on it
                     self._abandon(turn)
                 continue
             if turn.phase is TurnPhase.QUEUED:
@@ -604,7 +611,7 @@ class Router:
 
 
 def _is_durable_effect(turn: Turn) -> bool:
-    """Returns True for a turn's durable call that skipped the outbox, because an older node does not support it.
+    """Whether this is a durable call that a turn requested, and that could not use the outbox because of older nodes.
 
     It is stored even if its actor is unknown, because the actor may have a host by the due time.
     """

@@ -15,10 +15,17 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 
 RETRY_NS: Final = 100_000_000
-"""The shortest retry interval. Membership views lag by a gossip interval (0.2 s), and a link needs a round trip."""
+"""The shortest interval between two attempts to find a target for a call.
+
+Faster retries would not help: a change of membership takes a gossip interval (0.2 s) to spread, and a new link takes a
+round trip.
+"""
 
 RETRY_PART: Final = 8
-"""The retry interval grows to the time waited divided by this, because thousands of calls may wait for one node."""
+"""The interval between attempts is the time that the call has waited so far, divided by this number.
+
+The backoff saves CPU time when thousands of calls wait for the same node.
+"""
 
 PLACE_WAIT_NS: Final = 30_000_000_000
 """How long a call waits for a target. Another node takes over a failed node's actors only once it is declared dead,

@@ -42,13 +42,15 @@ _CALL_BYTES = 8
 DELAY_MS_MAX: Final = 100 * 366 * 24 * 3_600_000
 
 NO_DELAY_MARK: Final = "\x1fnow"
-"""Ends the key of a call that was requested without a delay.
+"""The suffix of the stored key of a durable call that should run at once.
 
-Such a call is due whatever any clock shows. The time in its key only orders it, because the clock that gave that time
-may have been ahead. Older nodes take the mark as part of the call's name.
+Every key contains a due time. For a call with this suffix, that time is used only for ordering, because it may come
+from a clock that was ahead and would then delay the call. Older nodes treat the suffix as part of the call's name.
 """
 
-# The SDKs request "no delay" as a delay of 1 ms. The node turns that into a time shortly before it stores the call.
+# A new call counts as having no delay if its due time is at most `_NO_DELAY_MS` ahead and at most `_STORED_WITHIN_MS`
+# ago. The SDKs send "no delay" as a delay of 1 ms, and the node converts it to a due time shortly before it stores the
+# call.
 _NO_DELAY_MS: Final = 1
 _STORED_WITHIN_MS: Final = 1_000
 
@@ -60,21 +62,24 @@ class CallKind(enum.StrEnum):
     """The origin of a durable call, as shown in call lists."""
 
     CALL = "call"
-    """A turn or a client requested it, with a delay or with `keep=True`."""
+    """An ordinary call that a turn or a client requested with a delay or with `keep=True`."""
     TIMER = "timer"
     SCHEDULE = "schedule"
     JOB = "job"
     MESSAGE = "message"
     EVENT = "event"
-    """An event that a projection fails to apply."""
+    """A history event on which a projection is stuck, or a range of events that it has missed."""
 
 
 ASKED_NOTE: Final = "asked_ms"
-"""The key in `CallDetails.notes` for a job's submission time (Unix milliseconds). A job's key has no real due time."""
+"""The key in `CallDetails.notes` for a job's submission time, in Unix milliseconds.
+
+Lists show this time, because the time in a job's entry key is not a real due time.
+"""
 
 
 class CallDetails(NamedTuple):
-    """Details that are stored with a call. Older nodes skip calls that have any details.
+    """Optional details that are stored with a durable call. Older nodes do not run a call that has any of them.
 
     Attributes:
         kind: the origin of the call.
@@ -94,7 +99,7 @@ ANSWERS: Final = "answers"
 
 
 class DurableCall(NamedTuple):
-    """An outbox call.
+    """A durable call or message that a turn has requested, ready to be written together with the turn's state.
 
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
@@ -108,11 +113,11 @@ class DurableCall(NamedTuple):
 
     @property
     def place(self) -> str:
-        """The name of the call's companion entry."""
+        """The name of the entry that will store the call: its due time, then its operation id."""
         return place_of(self.at_ms, self.name)
 
     def part(self, state: EntryKey) -> Part:
-        """Returns the change that stores the call in a companion entry of a state."""
+        """Returns the (key, operations) pair that stores the call in a hidden entry in the same shard as `state`."""
         match self.call:
             case (str(block), message):
                 return EntryKey(state.system, block, BLOCK_TYPE), [Operation("add", (message,))]
@@ -120,17 +125,17 @@ class DurableCall(NamedTuple):
 
 
 def place_of(at_ms: int, name: str) -> str:
-    """Returns the name of a call's companion entry: its due time, then its operation id."""
+    """Returns the name of the entry that stores a durable call: its due time in hex, then its operation id."""
     return f"{at_ms:016x}\x1f{name}"
 
 
 def marked(name: str, at_ms: int, *, now_ms: int) -> str:
-    """Returns the name under which a new call is stored: with `NO_DELAY_MARK` if it is due just now."""
+    """Returns a new call's name, with `NO_DELAY_MARK` appended if its due time shows that it should run at once."""
     return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
 
 
 def parts_beside(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
-    """Returns the changes that store calls in companion entries of a state, one change for each entry."""
+    """Returns the (key, operations) pairs that store calls in hidden entries of a state, one pair for each entry."""
     found: dict[EntryKey, list[Operation]] = {}
     for call in calls:
         key, operations = call.part(state)

@@ -66,7 +66,7 @@ def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
 
 
 def live_lineage(entry: EntryView | None) -> Lineage:
-    """Returns the lineage of a state, or NO_LINEAGE if the state is absent, removed or expired."""
+    """Returns the write history and embedded data (`Lineage`) of a state; NO_LINEAGE if it is absent or expired."""
     kept = None if entry is None or entry.is_hidden else current_state(entry.store)
     return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)
 
@@ -80,14 +80,15 @@ def is_nothing(kept: Any) -> bool:
 
 
 def version_of(ballot: Ballot, number: int) -> int:
-    """The version of the write with this number under a ballot."""
+    """Returns a register's version after a write: the ballot's counter, then the write's number in the low bits."""
     return ballot.counter << NUMBER_BITS | number
 
 
 def ballot_in(store: RegisterStore) -> Ballot:
     """Returns the ballot of a register's current value. The next ballot must be higher.
 
-    Nodes of commit afffa618 derive versions from the clock, so a version may imply a higher ballot than its stamp.
+    Nodes of an earlier release (commit afffa618) derive a value's version from the clock, not from the ballot. The
+    ballot that such a version implies may be higher than the stored ballot, so the higher of the two is returned.
     """
     kept = current_state(store)
     ballot = opaque.lineage_of(kept).ballot

@@ -57,7 +57,7 @@ __all__ = [
 ]
 
 SIBLINGS_TYPE: Final = "LWWMap"
-"""The CRDT of the entry that saves losing siblings. The entry has the same key as the state."""
+"""The CRDT type of the map that saves the values that lost to a concurrent write. The map has the state's key."""
 
 
 class OpaqueState(NamedTuple):
@@ -74,7 +74,7 @@ class OpaqueState(NamedTuple):
     tags: Mapping[str, str] = MappingProxyType({})
 
     def followed_by(self, later: "OpaqueState") -> "OpaqueState":
-        """Applies a turn's result. The state is kept if the result omits it; the tags are always replaced."""
+        """Returns the state after a turn that returned `later`. If `later` has no state, only the tags are replaced."""
         return later if later.type_url else later._replace(type_url=self.type_url, data=self.data)
 
 
@@ -83,7 +83,7 @@ NO_STATE: Final = OpaqueState()
 
 
 def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
-    """Returns the value to store in the register, with the lineage embedded in its tags."""
+    """Returns the stored form of an opaque state. The lineage (stamps, operation ids, outbox) goes into extra tags."""
     tags: dict[str, PlainValue] = dict(state.tags)
     if lineage.stamps:
         tags[STAMPS_TAG] = lineage.stamps
@@ -151,14 +151,14 @@ def lineage_in(store: RegisterStore) -> Lineage:
 
 
 def losing_siblings(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
-    """Returns the losing siblings of a register as (hybrid time and writer, value), latest first."""
+    """Returns a register's concurrent values except the winner, as (hybrid time and writer, value), latest first."""
     if len(store) < 2:
         return []
     return [(f"{cell[0]:016x}-{cell[1].hex()}", from_plain(decoded(cell))) for cell in by_rank(store)[1:]]
 
 
 def undecided(store: RegisterStore) -> list[OpaqueState]:
-    """Returns the losing siblings that are passed to the actor's `resolve` action, latest first.
+    """Returns the values that lost to a concurrent write and should go to the actor's `resolve` action, latest first.
 
     Siblings with a lower ballot than the state's are excluded. They were preempted, so their callers get `not_applied`
     and retry:
@@ -173,7 +173,7 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
 
 
 def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
-    """Returns the siblings without a ballot that lost to a value with a ballot, as (hybrid time and writer, value).
+    """Returns the values written without a ballot that lost to one with a ballot, as (hybrid time and writer, value).
 
     A node wrote these values while it was a single-node mesh, before it joined this mesh. The latest comes first.
     Values with an expiry time are left out, because they were not meant to last.
@@ -190,5 +190,8 @@ def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
 
 
 def set_aside(stamp: str, sibling: OpaqueState) -> Operation:
-    """Returns the operation that saves a losing sibling. Every node produces the same operation."""
+    """Returns the map operation that saves a value that lost to a concurrent write.
+
+    The operation is the same on every node, so the value is saved only once.
+    """
     return Operation("put", (stamp, to_plain(sibling)))

@@ -24,21 +24,23 @@ _COUNT_BYTES: Final = 8
 _STAMP_BYTES: Final = BALLOT_BYTES + _COUNT_BYTES
 
 NUMBER_BITS: Final = 10
-"""The low bits of a version, which hold the number of the write. The high bits hold the ballot's counter.
+"""How many low bits of a register's version hold the write's number. The higher bits hold the ballot's counter.
 
 Counters track Unix time in milliseconds, so versions stay below 2**53 until the year 2248. Every language can read such
 numbers from JSON exactly.
 """
 
 WRITES_MAX: Final = (1 << NUMBER_BITS) - 1
-"""After this many writes an activation takes a new ballot.
+"""The most writes under one ballot. After that, the activation must take a new ballot.
 
-Two ballots of one entry have different counters, so no two writes have the same version. The last number is reserved
-for an update that must repropose another write before its own.
+A register's version has only `NUMBER_BITS` for the write's number, so more writes would reuse the versions of a later
+ballot. One number is left spare, because an update may have to write twice: first to repeat another node's write that
+had no ballot, then for its own value.
 """
 
-# The most stamps in a lineage. A few are enough, because a preempted activation checks its writes within seconds, and
-# only one or two activations can have followed it by then.
+# How many activations a lineage remembers, by the stamp of their last write. A preempted activation uses these stamps
+# to learn whether its writes took effect. It does so within seconds, when only one or two activations can have followed
+# it.
 _STAMPS_MAX: Final = 4
 
 # Each operation is stored as the Unix second at which its id expires, followed by a hash of the id.
@@ -100,13 +102,17 @@ class Lineage(NamedTuple):
         )
 
     def with_events(self, events: Tail) -> "Lineage":
-        """Returns a copy with this history tail."""
+        """Returns a copy of the lineage with `events` as the actor's latest history events."""
         return Lineage(
             self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows, self.pins
         )
 
     def following(self) -> "Lineage":
-        """Returns the lineage for a write without a new ballot, stamped so that it still wins over this value."""
+        """Returns the lineage for a write by a node that holds no ballot.
+
+        The write reuses this value's ballot with the next write number, because a value without a stamp would lose to
+        this value.
+        """
         return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
 
     def includes(self, write: bytes) -> bool | None:
@@ -130,13 +136,14 @@ class Lineage(NamedTuple):
         return False
 
     def restarted(self) -> "Lineage":
-        """Returns the lineage of a state that replaces a removed one: without expiry, events, offsets and rows."""
+        """Returns the lineage for a state that is recreated after a removal: no expiry, events, offsets or rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
     def noting(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
         """Returns the lineage with one more operation id. Drops expired ids, and the oldest id if the list is full.
 
-        The id of an event delivery advances the projection's offset instead.
+        If the id denotes the delivery of an event to a projection, it is not listed. The projection's offset for the
+        event's source is advanced instead.
         """
         if (delivery := delivery_in(operation_id)) is not None:
             return self._replace(places=noting(self.places, delivery, life=self.ballot.counter))

@@ -13,7 +13,8 @@ from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation
 from gossip.timers import Timers
 
-# Base of the backoff. A ballot and a write take two round trips and two fsyncs, which is a few milliseconds on a LAN.
+# The backoff's upper bound before any doubling. It is about the time that a rival needs to get a ballot and write: two
+# round trips and two fsyncs on a LAN.
 _PAUSE_NS: Final = 4_000_000
 
 # Caps the backoff at half a second, which is how long a ballot can take across an ocean or on slow disks.
@@ -30,7 +31,8 @@ class BallotBackoff:
 
     def begin(self, activation: Activation, *, now_ns: int) -> None:
         """Starts a backoff. Its upper bound doubles with each preemption since the activation's last confirmation."""
-        # The delay is a hash of the ballot. Each ballot belongs to one node, so nodes get independent delays.
+        # The random delay is derived from a hash of the ballot, which keeps the core deterministic. Rival nodes have
+        # different ballots, so their delays are independent.
         claim = activation.claim
         drawn = blake2b(claim.ballot_bytes + bytes([claim.preemptions & 0xFF]), digest_size=4).digest()
         longest_ns = _PAUSE_NS << min(claim.preemptions, _DOUBLINGS_MAX)

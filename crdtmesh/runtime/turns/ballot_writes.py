@@ -1,4 +1,4 @@
-"""Writes an opaque state with its stamp and lineage, and rewrites an adopted state under the activation's ballot."""
+"""Writes of an opaque state under a Paxos ballot, together with the data that is embedded in the state."""
 
 from collections.abc import Mapping, Sequence
 
@@ -32,7 +32,7 @@ def write_state(  # noqa: PLR0913 - options by name
     answer: Answer = NO_ANSWER,
     wall_ms: int,
 ) -> EventRun | None:
-    """Writes an activation's opaque state to its entry, and to its view if one is open.
+    """Writes an activation's opaque state to the replica, and to the snapshot that its turns in flight use.
 
     Args:
         replica: the replica that holds the entry.
@@ -72,7 +72,7 @@ def write_state(  # noqa: PLR0913 - options by name
         lineage = lineage._replace(until_ms=until_ms)
     if lineage.calls:
         if not activation.claim.is_agreed:
-            relayed = lineage.calls  # there is no majority to wait for
+            relayed = lineage.calls  # without a ballot no confirmation will come, so relay them now
         lineage = lineage._replace(calls=tuple(call for call in lineage.calls if call not in relayed))
     if lineage.events.last and activation.claim.is_agreed:
         if activation.archive is None or activation.archive.life != lineage.events.life:
@@ -120,7 +120,7 @@ def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation
 
 
 def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
-    """Rewrites the unchanged state, moving these outbox calls from the value to companion entries.
+    """Rewrites a state without changing it, to move these outbox calls from its value to entries of their own.
 
     Raises:
         CrdtError, ReplicationError: nothing was changed.
@@ -156,7 +156,7 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
 def _write_again(
     replica: Replica, activation: Activation, entry: EntryView, *, relayed: Sequence[DurableCall] = (), wall_ms: int
 ) -> None:
-    """Rewrites the entry's current state under the activation's ballot. A valid host copy stays valid."""
+    """Rewrites the current state under the activation's ballot. If the host's copy was current, it still counts so."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     activation.unconfirmed = write_state(

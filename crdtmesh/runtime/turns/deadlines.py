@@ -24,7 +24,7 @@ class Deadlines:
         self.first_ns = NEVER_NS
 
     def add(self, deadline_ns: int, number: int) -> None:
-        """Adds a turn. Amortised complexity: O(1) if deadlines are added in ascending order, otherwise O(log n)."""
+        """Adds a turn's deadline. Amortised complexity: O(1) for ascending deadlines, otherwise O(log n)."""
         heap = self._heap
         heapq.heappush(heap, (deadline_ns, number))
         self.first_ns = heap[0][0]

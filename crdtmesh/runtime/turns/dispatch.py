@@ -12,9 +12,9 @@
 5. The replies of a stateful actor wait for the commit (`replies`).
 6. A host that caches no state gets one turn per actor at a time, each preceded by the whole state. A stored state is
    sent as in rule 1. An unstored state comes from the activation's memory, and the result replaces it there.
-7. If the claim on an opaque state has expired (`registry.claims`), no turn is dispatched and no result is applied until
-   a majority has been asked again. A turn that ran while another node changed the state is refused, because opaque
-   states cannot be merged.
+7. If a majority has not confirmed the ballot of an opaque state recently (`registry.claims`), no turn is dispatched and
+   no result is applied until a majority has been asked again. A turn that ran while another node changed the state is
+   refused, because opaque states cannot be merged.
 8. A turn with an operation id waits until no turn with the same id is in flight. If the state is opaque, it waits until
    no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
    not dispatched again. The id is recorded in the same replication event as the turn's changes.
@@ -60,8 +60,8 @@ from gossip.timers import NEVER_NS
 
 MS_NS: Final = 1_000_000
 
-# The largest opaque state that stays cached in `Activation.latest`. Decoding a larger state costs about as much as
-# copying it, so a cache would save little.
+# The largest opaque state that an activation keeps decoded (`Activation.latest`) while no turn is in flight. For a
+# larger state, decoding is mostly a copy of its bytes, so the cache would use much memory and save little time.
 _LATEST_BYTES_MAX: Final = 4_096
 
 # Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
@@ -161,7 +161,8 @@ class Turns:
             return False
         if activation.runs_apart and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
-            # A turn in flight here is an internal turn, such as the init action, which must finish first.
+            # Concurrent turns have temporary activations. So a turn in flight on the main activation is an internal
+            # one, such as the init action, and must finish first.
             beside = host.apart.get((definition.address, turn.call[2]), ())
             if activation.in_flight or len(beside) >= definition.concurrency_limit(turn.call[2]):
                 return False
@@ -183,7 +184,7 @@ class Turns:
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
-        """Returns True if a turn in flight might perform the same operation as this turn (rule 8)."""
+        """Returns True if a turn in flight might be an earlier attempt with this turn's operation id (rule 8)."""
         if activation.definition.state is StateKind.OPAQUE:
             return True
         return any(each.operation_id == turn.operation_id for each in activation.in_flight)
@@ -228,7 +229,7 @@ class Turns:
         self.drained.append(activation)
 
     def _queue_resolves(self, activation: Activation, now_ns: int) -> None:
-        """Puts a turn of the action `resolve` at the front of the mailbox for each unresolved losing sibling."""
+        """Queues a call of the actor's `resolve` action, ahead of other calls, for each value that lost a conflict."""
         assert activation.key is not None
         entry = self._replica.read(activation.key)
         if entry is None or entry.version == activation.resolved_version:
@@ -245,7 +246,7 @@ class Turns:
     def internal(
         self, definition: ActorDefinition, action: str, payload: OpaqueState, *, now_ns: int, place: int = 0
     ) -> Turn:
-        """Creates a turn in which the node calls an actor on that actor's behalf. The turn has no caller."""
+        """Creates a turn that the node itself originates, such as `init` or `resolve`. Nobody waits for its reply."""
         number = next(self.numbers)
         extra = CallExtra({FOLD_METADATA: str(place)} if place else {}, definition.address)
         call = (number, definition.address, action, payload.type_url or NOOP_URL, payload.data, 0, extra)
@@ -256,7 +257,10 @@ class Turns:
         return turn
 
     def watch(self, turn: Turn) -> None:
-        """Sets a deadline for a turn without a caller. The turn is abandoned if it is still running then."""
+        """Watches a turn that nobody waits for.
+
+        If it still runs `overdue_max_ms` after its deadline, it is abandoned.
+        """
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
@@ -277,7 +281,10 @@ class Turns:
         return not view.is_detached and activation.copy_version != STALE
 
     def _prepare(self, activation: Activation, turn: Turn) -> bool:
-        """Ensures that a view is open and the host's copy equals it. On error, fails the turn and returns False."""
+        """Opens a snapshot of the state for a turn, and sends the host an update if its copy differs from the snapshot.
+
+        Does nothing if a snapshot is already open. On error, fails the turn and returns False.
+        """
         if activation.view is not None:
             return True
         assert activation.key is not None
@@ -307,7 +314,7 @@ class Turns:
         out.actions.append(action)
         out.type_urls.append(type_url)
         out.payloads.append(payload)
-        if turn.is_one_way:  # its timeout starts after the earlier turns, so allow one timeout for each
+        if turn.is_one_way:  # the host runs the earlier turns first, so allow one timeout for each of them too
             turn.deadline_ns = now_ns + self._one_way_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
         out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
@@ -475,7 +482,7 @@ class Turns:
         del self._live[turn.number]
 
     def _advance(self, activation: Activation, now_ns: int) -> None:
-        """Continues after a result: answers the reads that were pending on it, then starts the next turns."""
+        """Continues after a turn has ended: answers the reads that waited for it, then starts the next turns."""
         activation.used_ns = now_ns
         in_flight = activation.in_flight
         while in_flight and in_flight[0].phase is TurnPhase.READ_PENDING:
@@ -494,7 +501,10 @@ class Turns:
             self.pump(activation, now_ns=now_ns)
 
     def _queue_fold(self, activation: Activation, now_ns: int) -> None:
-        """Queues a turn in which the host folds expired history events into a base snapshot, if one is needed."""
+        """If history events have expired, queues a turn in which the host computes the state after the last of them.
+
+        That state becomes the base snapshot, which replaces these events.
+        """
         if (archive := activation.archive) is not None and archive.unfolded:
             turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=archive.unfolded)
             turn.activation, archive.unfolded = activation, 0
@@ -523,7 +533,7 @@ class Turns:
             self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
 
     def close_view(self, activation: Activation) -> None:
-        """Closes the view, if one is open, and records which version of the entry the host's copy now equals."""
+        """Closes the snapshot on which the last turns ran, and records which version of the state the host now has."""
         view = activation.view
         if view is not None:
             activation.view = None
@@ -538,6 +548,9 @@ class Turns:
 
 
 def _is_kept(turn: Turn) -> bool:
-    """Returns True if the sender retries this one-way call. Only then is it safe to pipeline, as its host may die."""
+    """Whether this one-way call is a stored task or a consumer's message, which its sender retries after a failure.
+
+    Only such one-way calls are pipelined. Any other call that is in flight is lost if its host dies.
+    """
     extra = turn.call[6]
     return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

@@ -28,27 +28,33 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
 
-# A base snapshot shares a write of 4 MiB with the state, and an entry of 4 MiB with the previous snapshot.
+# The size limit of a base snapshot (the state at the point where a history is truncated). It must be under half of 4
+# MiB, because it is written together with the current state, and is stored in one entry with the previous snapshot.
 BASE_BYTES_MAX: Final = 1_900_000
 
-# Space in a stored value for everything except the state and the events.
+# The part of a stored value's size limit that is reserved for everything except the state and its events, such as
+# operation ids.
 _RESERVED_BYTES: Final = 32 * 1024
 
 # Size limit for the metadata of one event, as JSON. gRPC allows about as much metadata for a call.
 METADATA_BYTES_MAX: Final = 12 * 1024
 
-# Metadata that controls the source's call, and must not reach the call of a projection.
+# Prefixes of metadata keys that are not stored with an event. They control the call that produced the event, and would
+# wrongly control the projection's call if they were passed on.
 _CONTROL_METADATA: Final = ("crdtmesh.", "request-timeout")
 
 _MS_NS: Final = 1_000_000
 
 
 class TailFull(Exception):
-    """A turn's events do not fit until a majority has confirmed the earlier events. Nothing was recorded."""
+    """A turn's events or rows do not fit into the state's value. Nothing was recorded.
+
+    The turn may be retried once a majority has confirmed the earlier events or rows, which can then be moved out.
+    """
 
 
 def has_new_format(kernel: Kernel) -> bool:
-    """Returns True if all nodes understand split blocks, event metadata and view rows."""
+    """Whether all nodes can read event metadata, view rows, and event blocks that are split over several entries."""
     return kernel.records_owners
 
 
@@ -64,7 +70,7 @@ def history_time_ms(kernel: Kernel) -> int:
 def may_truncate(kernel: Kernel) -> bool:
     """Returns True if this node may truncate histories, because it has recently caught up with a majority.
 
-    Otherwise it may lack the voters' clock readings, or a base snapshot.
+    A node without a majority may have a wrong idea of the time, or lack the latest base snapshot.
     """
     return kernel.lease.is_current
 
@@ -86,7 +92,7 @@ def record_turn(
     emitted: Sequence[Emitted],
     states: tuple[OpaqueState, OpaqueState],
 ) -> Lineage:
-    """Returns the lineage with a turn's events.
+    """Returns a state's lineage with a turn's history events appended.
 
     If the history begins on a state that already exists, that state becomes the base snapshot at sequence number 0.
     Without it, a rebuild would start from the initial state.
@@ -123,8 +129,9 @@ def state_events(
 ) -> Sequence[Emitted]:
     """Returns the event that records the whole state after a turn, for Spawn's sourceable actors.
 
-    A handler's turn gets this event even if the state is unchanged. A sourceable actor knows nothing about histories,
-    so if events cannot be stored yet, the turn runs without an event instead of failing.
+    A sourceable actor passes its state to projections after every handler call, even if the state is unchanged. It has
+    not asked for a history, so if older nodes prevent storing events, the turn runs without an event instead of
+    failing.
     """
     before, after = states
     is_stored = activation.claim.is_agreed and kernel.keeps_work
@@ -146,7 +153,7 @@ def _metadata_json(turn: Turn, state: OpaqueState) -> str:
 def record_row(
     kernel: Kernel, activation: Activation, lineage: Lineage, states: tuple[OpaqueState, OpaqueState]
 ) -> Lineage:
-    """Returns the lineage with the row for a state that a projection has returned.
+    """Returns a projection's lineage with the state that its turn returned added as a row of its view table.
 
     If this node cannot store the row, or rows are missing for earlier states, the table is marked as partial.
 
@@ -191,7 +198,10 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
 
 
 def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
-    """Archives the confirmed part of a large tail in a separate write, if it could crowd out the turn's events."""
+    """If the events embedded in a state take much space, archives the confirmed ones in a write of their own.
+
+    That leaves room in the value for the events of the current turn. Returns the lineage after that write.
+    """
     tail = lineage.events
     archive = progress_of(kernel, activation, tail.life)
     archivable_bytes = sum([len(part) for _, part in tail.full_parts(archive.confirmed)])
@@ -203,9 +213,9 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
 
 
 def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
-    """Returns the snapshot if it fits into one write with the state. Otherwise returns an `INEXACT_BASE` marker.
+    """Returns a base snapshot unchanged if it fits into one write with the state; otherwise an `INEXACT_BASE` marker.
 
-    A rebuild that finds this marker is refused.
+    A state cannot be rebuilt from a history whose snapshot is this marker.
     """
     if len(base.data) > min(BASE_BYTES_MAX, 2 * BASE_BYTES_MAX - value_bytes):
         return BaseSnapshot(base.place, INEXACT_BASE, b"")
@@ -247,8 +257,9 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
 def end_generation(activation: Activation, deleted: Lineage) -> None:
     """Makes an activation take a new ballot after its state was deleted.
 
-    The ballot's counter becomes the generation of a history and of a projection's offsets. Under the same ballot,
-    projections would mistake the events of the recreated actor for events that they have already applied.
+    A new history, and a projection's new offsets, use the ballot's counter as their generation. If the recreated actor
+    kept its ballot, its events would repeat old generation and sequence numbers, and projections would skip them as
+    duplicates.
     """
     if deleted.events.last or deleted.places or deleted.rows is not None:
         activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)

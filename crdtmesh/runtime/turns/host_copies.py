@@ -22,8 +22,8 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
-# Types that can be updated incrementally, because their value consists of the elements that `Touched` names. All other
-# types are sent whole after each change.
+# The types for which a host can be sent only the changed elements. For all other types, the host gets the whole state
+# after another writer has changed it.
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}
 
 _UNPREDICTABLE_TYPES: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})
@@ -41,7 +41,7 @@ def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
 
 
 def _stays(arguments: Sequence[PlainValue]) -> bool:
-    """Returns True if a map's key is sure to exist after this update.
+    """Whether a key of a nested map is sure to still exist after an `update` operation with these arguments.
 
     An update that empties a value may also remove its key, and the host cannot tell from its copy whether it does.
     """
@@ -56,10 +56,10 @@ def _stays(arguments: Sequence[PlainValue]) -> bool:
 
 
 def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -> StateUpdate | None:
-    """Returns the update that makes the host's copy equal to the view; None if it is already equal.
+    """Returns the update that makes a host's cached state equal to the snapshot `view`; None if it is already equal.
 
-    The activation records the copy as updated. Complexity: O(touched) for a change of a set, otherwise O(state). A
-    large state is only copied here, in C code, and converted later.
+    The activation then counts the host's copy as current, so the update must be sent. Complexity: O(changed elements)
+    for a set, otherwise O(state). A large state is only copied here, and a worker thread converts it later.
     """
     key = activation.key
     if activation.state is StateKind.OPAQUE or key is None:
@@ -91,7 +91,10 @@ def opaque_state(definition: ActorDefinition, entry: EntryView) -> OpaqueState:
 
 
 def _is_larger(data_type: ORSet, view: Snapshot, count: int) -> bool:
-    """Returns True if the set has more than `count` dots. Concurrent adds give one element several dots."""
+    """Whether a set is larger than `count`, so that sending `count` changes is cheaper than sending it whole.
+
+    This counts dots, not elements. It may overestimate, because concurrent adds give one element several dots.
+    """
     return sum(1 for _ in islice(data_type.dots(view.store), count + 1)) > count
 
 

@@ -48,19 +48,21 @@ from crdtmesh.runtime.turns.replies import Replies
 
 _SECOND_NS: Final = 1_000_000_000
 
-# Interval between confirmation requests. A new value is checked as soon as it arrives, so this matters only if
-# responses are lost or nobody writes.
+# The interval at which a majority is asked again about an in-doubt write. Every change of the entry also triggers a
+# request, so the interval matters only if responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
 
-# How long another activation's value may stay unchanged and leave a turn in doubt, before this node has it confirmed.
-# That can preempt a working activation, so the time is well above a ballot, a write and a relay.
+# If another activation has written the state, a turn is still in doubt, and the state does not change for this long,
+# this node takes a new ballot to force a decision. That preempts the other activation, so the time is well above what a
+# healthy activation needs to get a ballot, write, and relay its outbox calls.
 _STALLED_NS: Final = 3 * _SECOND_NS
 
-# How long after its deadline a turn with effects stays in doubt. If it is confirmed by then, its effects still run.
+# A turn that requested further calls is tracked for this long after its deadline, although its caller has gone. If its
+# write turns out to have taken effect by then, those calls still run.
 _WORKFLOW_GRACE_NS: Final = 600 * _SECOND_NS
 
 
-# Turns that the node executes itself, and can therefore retry.
+# The kinds of turns that run no handler. They have no external side effects, so the node can safely retry them.
 _NODE_OPERATIONS: Final = (TurnKind.UPDATE, TurnKind.READ)
 
 
@@ -191,7 +193,9 @@ class InDoubtWrites:
         return True
 
     def _relay_here(self, turn: Turn, lineage: Lineage) -> bool:
-        """Passes a confirmed turn to the outbox relay, which must relay its calls before the caller gets a reply.
+        """Handles a turn whose write took effect, but whose outbox calls are still embedded in the state.
+
+        The turn goes to `OutboxRelay`, which moves the calls out before the caller gets the reply.
 
         Returns:
             False if another activation has taken over. That activation relays the calls, and the turn stays in doubt.
@@ -204,7 +208,10 @@ class InDoubtWrites:
         return True
 
     def tick(self, *, now_ns: int) -> None:
-        """Repeats the confirmation requests, and drops turns that have neither a caller nor effects left to run."""
+        """Asks a majority again about the in-doubt writes, and forgets turns whose outcome no longer matters.
+
+        The outcome matters while a caller waits for it, or while the turn has further calls to start.
+        """
         self._next_ns = now_ns + _RETRY_NS
         unchanged, self._unchanged = self._unchanged, {}
         for key, turns in list(self._turns.items()):

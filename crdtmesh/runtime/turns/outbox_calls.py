@@ -45,7 +45,7 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
-# The keys of a turn's metadata that its effects do not get.
+# The metadata keys that apply only to a turn's own call. The calls that the turn makes inherit all other keys.
 _OWN: Final = ONE_CALL | NOT_INHERITED
 
 _UPGRADE_NEEDED: Final = (
@@ -100,7 +100,10 @@ class OutboxCalls:
         return rest if rest.effects or rest.broadcast or rest.route else None
 
     def take_stateless(self, turn: Turn, workflow: Workflow) -> Workflow | None:
-        """Like `take`, for a turn that has no stored state. `store` writes the calls."""
+        """Moves the durable calls of a stateless actor's workflow to `turn.outbox_calls`, and returns the rest.
+
+        There is no state to write them with, so `store` must write them.
+        """
         return self.take(turn, workflow, _anchor(turn, workflow))
 
     def store(self, turn: Turn) -> None:
@@ -131,7 +134,7 @@ class OutboxCalls:
     def note_answer(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
-        Only a marker is stored if the result is too large, or if another actor gives the reply.
+        If the result is too large, or a pipe or forward lets another actor reply, only `STATE_REPEATED` is stored.
         """
         if turn.operation_id and self.are_kept and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
@@ -151,10 +154,13 @@ class OutboxCalls:
         calls = [call for call in calls if not is_named(call, system, call_id)]
         keys = self.calls_named(system, call_id)
         entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
-        if entry is not None:  # calls that are still inside the value are relayed before the cancellation
+        # Also cancel the calls that are still embedded in the state. They get their own entries before the cancellation
+        # runs.
+        if entry is not None:
             keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
         extra = turn.call[6]
-        if extra is not None and extra.guard is not None:  # spare the running task: only completion frees its pin
+        # A task must not cancel itself, because only its normal completion frees its deduplication record in the state.
+        if extra is not None and extra.guard is not None:
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
         if not keys:
             return calls
@@ -185,7 +191,8 @@ class OutboxCalls:
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
         if effect.scheduled_ms and not actor.parent and effect.templates and effect.templates[0] != actor.name:
-            actor = actor._replace(parent=effect.templates[0])  # the template may have a host by the due time
+            # No host offers the template now, but one may by the time that the call is due.
+            actor = actor._replace(parent=effect.templates[0])
         metadata = {}
         if passed_on is not None:
             metadata = {name: text for name, text in passed_on.metadata.items() if name not in _OWN}
@@ -207,7 +214,7 @@ class OutboxCalls:
 
 
 def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:
-    """Returns the key in whose shard a stateless turn's calls are stored.
+    """Returns a key that selects the shard for a stateless turn's durable calls: its topic, or else its actor.
 
     The messages of a topic share a shard, because their order is only known within a shard.
     """

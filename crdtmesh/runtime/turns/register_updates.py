@@ -5,8 +5,8 @@ In addition to `set` and `clear`, a linearizable register has two operations:
     swap(value)                        writes the value, and returns the previous value
     compare_and_set(expected, value)   like swap, but writes only if the previous value equals `expected`
 
-A node that was the only voter of its own mesh may have confirmed a value that later lost. A write first saves such a
-value in a map under the same key, as for the losing siblings of an actor's state.
+A node that ran as a single-node mesh may have acknowledged a value that lost when the node joined this mesh. The next
+write saves such a value in a map under the same key, so that operators can still inspect it.
 
 If an update returns a value without writing, a majority must confirm the ballot, because the value may be stale.
 """
@@ -39,7 +39,7 @@ from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 
 StateEncoder = Callable[[str, PlainValue], bytes]
-"""`(type name, plain value) -> bytes` of a `crdtmesh.v1.Value`."""
+"""A function that takes a CRDT type name and a plain value, and returns them encoded as a `crdtmesh.v1.Value`."""
 
 _COMPARE: Final = "compare_and_set"
 _SWAP: Final = "swap"
@@ -102,7 +102,8 @@ class RegisterUpdates:
                 if needs_truncation(self._kernel, activation, current.lineage):
                     turn.run = self._write(activation, found, current, wall_ms=wall_ms)
                     turn.has_written = True
-                elif not activation.claim.stamp:  # an adopted value must be rewritten under this ballot
+                # A value from an earlier ballot must be rewritten under this ballot before it is returned.
+                elif not activation.claim.stamp:
                     activation.unconfirmed = self._write(activation, found, current, wall_ms=wall_ms)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
@@ -115,7 +116,10 @@ class RegisterUpdates:
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
 
     def _repropose(self, activation: Activation, wall_ms: int) -> None:
-        """Rewrites a value under the ballot if its writer did not know that the register is linearizable."""
+        """Repeats, under this activation's ballot, a concurrent write that had no ballot and would otherwise be lost.
+
+        Its writer did not know that the register is linearizable; see `routing.reproposals`.
+        """
         assert activation.key is not None
         entry = self._replica.written(activation.key)
         cell = None if entry is None else unheard(entry.store)
@@ -134,7 +138,7 @@ class RegisterUpdates:
 
         Raises:
             InvalidOperation: an operation is not `set` or `clear`, or the entry holds a value of `compare_and_set`.
-                Each such value has its own order of writes, so it must be updated alone.
+                Such a value is written under its own ballot, so it cannot be updated atomically with other entries.
         """
         assert activation.key is not None
         current = self._current_value(activation.key)
@@ -154,9 +158,10 @@ class RegisterUpdates:
         return Operation("set", (state,)), until_ms
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Creates an empty entry if the system has no voters yet.
+        """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested.
 
-        Nodes become voters of a system with its first entry, and a ballot needs voters before the first real write.
+        A system gets its voters when its first entry is written, but a write under a ballot needs voters beforehand.
+        The entry must stay empty, because the system may have voters that this node has not heard of yet:
 
         The entry must stay empty, because a new node may get a request before it has received the voter list:
 
@@ -222,7 +227,10 @@ class RegisterUpdates:
         )
 
     def _until_ms(self, update: Update, current: _CurrentValue, wall_ms: int) -> int:
-        """Returns the expiry time after an update; 0 for never. Only a swap can shorten an existing expiry."""
+        """Returns a register's expiry time after an update; 0 for never.
+
+        Only `swap` and `compare_and_set` can bring an existing expiry time forward.
+        """
         before_ms = 0 if current.found.value is None else current.lineage.until_ms
         if update.ttl_ms is None:
             return before_ms
@@ -233,5 +241,7 @@ class RegisterUpdates:
         if turn.has_written:
             self._replies.hold_seen(activation, turn, kind, payload, now_ns=now_ns)
             return
-        turn.carried = activation.inside  # the turn that requested these calls may have ended without relaying them
+        # Relay any outbox calls that are still embedded in the value, because the turn that requested them may have
+        # ended without doing so.
+        turn.carried = activation.inside
         self._replies.hold_read_only(activation, turn, kind, payload, now_ns=now_ns)

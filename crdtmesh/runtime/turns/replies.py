@@ -19,7 +19,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 
-# Levels at which a write can be acknowledged before a majority has it.
+# The consistency levels below a majority: at these levels a write may be acknowledged before a majority has it.
 _LOWER: Final = (LevelKind.LOCAL, LevelKind.TO)
 
 
@@ -32,7 +32,8 @@ class Replies:
     Attributes:
         awaiting_relay: confirmed turns whose reply waits until the outbox calls in their state have been relayed.
             `durable.outbox_relay` takes them.
-        flowing: confirmed turns that have a workflow to run. `messaging.workflow_runner` takes them.
+        flowing: confirmed turns whose side effects, broadcast, pipe or forward must now run.
+            `messaging.workflow_runner` takes them.
         in_doubt: turns whose write under a ballot was preempted or not confirmed in time. `InDoubtWrites` takes them.
     """
 
@@ -84,7 +85,10 @@ class Replies:
         return out
 
     def reply(self, turn: Turn, type_url: str, payload: bytes) -> None:
-        """Ends a turn successfully and replies to its caller, if any. If it has a workflow, the workflow replies."""
+        """Ends a turn successfully, and replies to its caller, if any.
+
+        If the turn requested further calls (a workflow), it is queued for `WorkflowRunner`, which sends the reply.
+        """
         if turn.workflow is not None:
             turn.phase, turn.type_url, turn.payload = TurnPhase.HELD, type_url, payload
             self.flowing.append(turn)
@@ -145,7 +149,8 @@ class Replies:
         timeout_ns = max(0, turn.deadline_ns - now_ns)
         ballots, activation = turn.ballots, turn.activation
         if activation is not None and activation.key is not None and not ballots:
-            # An activation without a ballot is preempted as soon as a majority has promised any ballot.
+            # The voters check the activation's ballot even if it has none (`NO_BALLOT`). Its write is then rejected if
+            # they have promised a ballot to another activation.
             is_opaque = bool(turn.stamp) or (activation.asks_majority and activation.key == key)
             ballots = {activation.key: activation.claim.ballot} if is_opaque else ballots
         self._replica.acknowledge(
@@ -187,7 +192,8 @@ class Replies:
                 self.hold_read_only(activation, turn, type_url, payload, now_ns=now_ns)
                 return
         elif is_agreed and turn.run is not None:
-            # This call does not wait for a majority, but subsequent calls that see its write must.
+            # This call asked for the level `local`, so it does not wait for a majority. Remember its write, because
+            # later calls at a higher level that see the write must wait for it.
             activation.unconfirmed, turn.run = turn.run, None
         self.hold(turn, type_url, payload)
 
@@ -221,7 +227,10 @@ class Replies:
         return ticket
 
     def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
-        """Handles a ticket whose level was not reached. Tickets of other components are ignored."""
+        """Handles the turns whose write or read was preempted, or did not reach its consistency level in time.
+
+        Tickets of other components are ignored.
+        """
         for turn in self._held.pop(ticket, ()):
             if is_preempted:
                 if turn.activation is not None:
@@ -242,7 +251,8 @@ class Replies:
                 if turn.stamp:
                     self.in_doubt.append(turn)
                 else:
-                    self.reply(turn, turn.type_url, turn.payload)  # the write remains, so its effects must run
+                    # The write is not rolled back, so the calls that the turn requested must still run.
+                    self.reply(turn, turn.type_url, turn.payload)
 
     @property
     def are_open(self) -> bool:
@@ -263,7 +273,7 @@ class Replies:
         return self._held.pop(ticket, [])
 
     def take_stamped(self) -> list[Turn]:
-        """Removes and returns the turns that wait for confirmation under a ballot. They must then be ended."""
+        """Removes and returns the turns that wait for a majority to confirm a ballot. The caller must end them."""
         found = [ticket for ticket, turns in self._held.items() if any(turn.stamp or turn.ballots for turn in turns)]
         return [turn for ticket in found for turn in self._held.pop(ticket)]
 
@@ -283,7 +293,10 @@ class Replies:
             self.end_held(turn)
 
     def end_held(self, turn: Turn) -> None:
-        """Sends a held reply or error. If its state still embeds outbox calls, they are relayed first."""
+        """Sends a reply or error whose commit has completed.
+
+        If the state still embeds outbox calls, the turn goes to `OutboxRelay` first, which moves them out.
+        """
         if turn.carried:
             self.awaiting_relay.append(turn)
             return

@@ -44,7 +44,7 @@ from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
-"""The error for a valid turn that was voided because an earlier turn was refused."""
+"""The error message for a turn that was discarded because it ran on top of an earlier turn that was rejected."""
 
 
 class Cause:
@@ -69,7 +69,7 @@ class Cause:
 
 
 def cause_of(turn: Turn) -> Cause:
-    """Returns the cause that is reported with a turn's changes."""
+    """Returns the description of a turn's call that is recorded with the state changes that the turn makes."""
     call = turn.call
     return Cause(turn.caller, call[0], call[2] if turn.update is None else "", call[6])
 
@@ -90,7 +90,7 @@ class Results:
         self._replies = replies
 
     def long_update(self, turn: Turn, changes: Operations) -> Update | None:
-        """Returns a turn's update of a CRDT state if it is large enough to be offloaded; otherwise None."""
+        """Returns a turn's update of a CRDT state if it is large enough for a worker thread; otherwise None."""
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
@@ -107,7 +107,7 @@ class Results:
         return turn.large_update
 
     def apply(self, activation: Activation, turn: Turn, operations: Operations, *, wall_ms: int) -> bool:
-        """Applies a turn's changes to the view and the entry. If they are refused, fails the turn and returns False."""
+        """Writes a turn's changes to the actor's state. If they are refused, fails the turn and returns False."""
         recent = self._replica.recent
         recent.cause = cause_of(turn)
         try:
@@ -145,7 +145,10 @@ class Results:
         return True
 
     def _replace(self, activation: Activation, turn: Turn, changes: Operations, wall_ms: int) -> bool:
-        """Writes the opaque state that a turn returned, and saves the losing siblings that the write supersedes."""
+        """Writes the opaque state that a turn returned, after saving any concurrent values that the write overwrites.
+
+        Returns False if the turn was failed instead.
+        """
         key, view, definition = activation.key, activation.view, activation.definition
         assert key is not None
         assert view is not None
@@ -162,7 +165,8 @@ class Results:
             emitted = state_events(self._kernel, activation, turn, (before, after))
         beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
         losers = opaque.losing_siblings(view.store)
-        # A `resolve` turn has settled the conflict, so it must write even if the state is unchanged.
+        # A turn writes even if the state is unchanged when it has an operation id to record, or when it is a `resolve`
+        # turn, whose write discards the conflicting values.
         is_noted = bool(turn.operation_id)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
@@ -173,7 +177,8 @@ class Results:
         is_kept = activation.claim.is_agreed and self._kernel.keeps_work
         has_events = bool(emitted) or (definition.keeps_calls and after != before)
         if has_events and not is_kept:
-            # A peer would conclude from `no_host` that the handler has not run, and would send the call again.
+            # The handler has run, but its events cannot be stored until older nodes are upgraded. A peer must not get
+            # `no_host`, because it would assume that the handler has not run, and would send the call again.
             is_routed = turn.caller is not None and turn.caller.peer is not None
             code = ErrorCode.UNDONE if is_routed else ErrorCode.NO_HOST
             self.refuse(activation, turn, code, f"actor {definition.address} {UPGRADE_NEEDED}")
@@ -204,7 +209,8 @@ class Results:
                 wall_ms=wall_ms,
             )
         except TailFull as full:
-            # The error is held until a majority confirms the state, so a retry can archive the earlier events.
+            # The error is held until a majority has confirmed the state. By the time the caller retries, the earlier
+            # events can therefore be archived, which frees space in the value.
             self.show_failure(
                 activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
             )
@@ -231,9 +237,12 @@ class Results:
         return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
-        """Saves the replaced state as a revision, if a revision is due. An unstored initial state is not saved."""
+        """Saves the state that a turn replaces as a revision, at most once per snapshot interval.
+
+        An initial state that was never stored is not saved.
+        """
         interval_ms, due_ms = activation.definition.revision_interval_ms, activation.revised_ms
-        # The lower bound keeps a clock that was set back from postponing the next revision.
+        # Without the lower bound, a clock that was set back would postpone the next revision by the size of that step.
         if due_ms - interval_ms <= wall_ms < due_ms:
             return
         activation.revised_ms = wall_ms + interval_ms
@@ -246,7 +255,10 @@ class Results:
             save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
 
     def take_workflow(self, activation: Activation, turn: Turn, workflow: Workflow) -> bool:
-        """Splits a turn's workflow into outbox calls and the rest. Returns False, and ends the turn, if refused."""
+        """Separates the durable calls that a turn requests (its outbox) from its other effects.
+
+        If the durable calls cannot be accepted, fails the turn and returns False.
+        """
         if (problem := self.outbox.refusal(turn, workflow)) is not None:
             if activation.key is None:
                 self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
@@ -298,7 +310,10 @@ class Results:
             self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
 
     def _write_adopted(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
-        """Rewrites an adopted state under the ballot, if needed. On error, fails the turn and returns False."""
+        """Before a reply reveals a state from an earlier ballot, writes that state back under this activation's ballot.
+
+        On error, fails the turn and returns False.
+        """
         if activation.claim.write_count:
             return True
         try:
@@ -317,7 +332,7 @@ class Results:
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Fails a turn and voids the later turns in flight (rule 3 in `dispatch`).
+        """Fails a turn whose changes the node rejects, and with it the turns pipelined after it (rule 3 in `dispatch`).
 
         After a preemption or timeout, the outcome of a turn with an operation id is `unknown`, because an earlier
         attempt may have taken effect at another node.
@@ -328,7 +343,7 @@ class Results:
         self._void_later(activation)
 
     def _void_later(self, activation: Activation) -> None:
-        """Voids the turns in flight, which ran on a host copy that includes a refused turn's changes."""
+        """Fails the turns in flight as `undone`, because the host runs them on top of a rejected turn's changes."""
         replies = self._replies
         activation.forget_copy()
         for later in activation.in_flight:

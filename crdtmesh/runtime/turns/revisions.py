@@ -14,7 +14,7 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 NUMBER_DIGITS_MAX: Final = 20
-"""A revision number has 63 bits, and therefore fewer decimal digits than this."""
+"""Revision numbers must have fewer decimal digits than this. A number of 63 bits has at most 19."""
 
 _PREFIX: Final = "revision "
 

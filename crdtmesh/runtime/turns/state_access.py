@@ -48,8 +48,8 @@ _NO_BALLOT: Final = (
     "an actor that writes without a majority has no ballots"
 )
 
-# Timeout for loading a state. A reachable majority responds within a round trip, and the waiting calls have a default
-# timeout of one minute.
+# The timeout for loading a state from a majority. A reachable majority responds within a round trip, so the waiting
+# calls can fail long before their own default timeout of one minute.
 LOAD_TIMEOUT_NS: Final = 5_000_000_000
 
 
@@ -97,8 +97,8 @@ class StateAccess:
         ticket = ("load", self._loads)
         self.loads[ticket] = activation
         found = self._ballot(activation.key)
-        # If the value has a ballot, take one even if some voter lacks support for ballots, because a value with a
-        # ballot hides any value without one.
+        # If the stored value was written under a ballot, request a ballot even if some voter does not support ballots.
+        # A write without a ballot would always lose to that value.
         takes_ballot = self.has_ballots or found > NO_BALLOT
         ballot = activation.claim.ballot if activation.claim.write_count < WRITES_MAX else NO_BALLOT
         self._replica.prepare(
@@ -111,7 +111,10 @@ class StateAccess:
         )
 
     def loaded(self, activation: Activation, ballot: Ballot | None, *, now_ns: int) -> bool:
-        """Accepts a promised ballot. If the stored state has a higher ballot, loads again and returns False."""
+        """Gives an activation the ballot that a majority has promised, and returns True.
+
+        If the state that was read has an even higher ballot, requests a new ballot and returns False.
+        """
         if ballot is None:
             return True
         assert activation.key is not None
@@ -157,7 +160,7 @@ class StateAccess:
             self._replica.read_at(key, level=level, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def read_done(self, read: ReadAt) -> None:
-        """Answers the turns that waited for a read above the level `local`."""
+        """Answers the reads that waited for other nodes' states, because they asked for a level above `local`."""
         for turn in self._replies.take_held(read.ticket):
             self._show(turn, read.view, self._replies.reply)
 
@@ -219,7 +222,7 @@ class StateAccess:
         entry, type_url = result.entry, STATE_UNCHANGED
         if result.event is not None:
             type_url, turn.run, turn.has_written = STATE_CHANGED, result.event, True
-            if update.is_batch:  # activations learn of it from the replica's events
+            if update.is_batch:  # the host copies are updated later, through the replica's change events
                 self._record_written(agreed, turn, (entry, *result.others))
             elif activation is not None:
                 activation.account(result.touched, entry.version)
@@ -239,7 +242,7 @@ class StateAccess:
         if key is None:
             if turn.is_clients_own:
                 self.refuse_id(turn)
-            return turn.is_clients_own  # other calls run; the handler sees the id, which is not stored
+            return turn.is_clients_own  # calls from actors or nodes run without deduplication
         now_ms = self._replica.ids_now_ms(wall_ms)
         if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
@@ -251,7 +254,10 @@ class StateAccess:
         return True
 
     def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
-        """Decides whether a durable task may run (`task_pins`). Ends its turn if it was already applied or removed."""
+        """Decides whether a durable call or message may run on an opaque state (`task_pins`).
+
+        If the state has already applied the task, or the task was removed, its turn is ended here.
+        """
         assert activation.key is not None
         admission = self._results.pins.admission(activation, guard, self._lineage(activation.key).pins)
         wall_ms = self._kernel.wall_ms
@@ -348,7 +354,10 @@ class StateAccess:
             self._replies.hold_until_level(turn, key, level, type_url, payload, now_ns=now_ns)
 
     def _as_written(self, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int) -> Update:
-        """Returns the update with its operations on opaque states converted to writes that carry a lineage."""
+        """Returns the update with each operation on an opaque state converted to a `set` of the full stored value.
+
+        The stored value includes the write's stamp, without which it would lose to the current value.
+        """
         parts: list[Part] = []
         inside: list[EntryKey] = []
         for key, operations in update.parts:
@@ -371,7 +380,7 @@ class StateAccess:
         ]
 
     def _owners(self, update: Update) -> list[Activation]:
-        """Returns the existing activations of the update's `agreed_keys`."""
+        """Returns the existing activations of those entries of an update that must be written under a ballot."""
         return [self.activations[each] for each in self.agreed_keys(update) if each in self.activations]
 
     def found(self, key: EntryKey, *, wall_ms: int) -> None:
@@ -392,7 +401,10 @@ class StateAccess:
                     turn.stamp = activation.claim.stamp
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
-        """Adds the current lineage to writes that have no ballot. Otherwise they would lose to the old value."""
+        """Stamps the `set` operations of a writer that has no ballot with the current value's ballot and next number.
+
+        A value without a stamp would lose to the current value.
+        """
         if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations
         following = lineage.following()

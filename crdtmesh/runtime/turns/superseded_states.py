@@ -1,4 +1,7 @@
-"""Stores the losing siblings and revisions of an opaque state in one map entry, within that entry's size limit."""
+"""Saves an opaque state's earlier revisions, and the values that lost a write conflict (losing siblings).
+
+Both are stored in one map entry, whose size is limited.
+"""
 
 from collections.abc import Mapping, Sequence
 

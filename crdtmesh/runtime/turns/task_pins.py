@@ -30,10 +30,17 @@ from crdtmesh.runtime.registry.records import Activation
 ORPHAN_S: Final = 600
 
 PINS_MAX: Final = 4_096
-"""Pins per state; beyond this, the oldest are dropped. A node leaves at most a few hundred orphans when it stops."""
+"""The most deduplication records (pins) that one state holds. Beyond this, the oldest are dropped.
+
+This is far above the few hundred pins that a node can leave behind when it stops.
+"""
 
 STATES_MAX: Final = 65_536
-"""The most states that `TaskPins` tracks. Forgetting a state costs a catch-up, and orphans its released pins."""
+"""The most states for which `TaskPins` keeps bookkeeping in memory; the least recently used are forgotten.
+
+Forgetting is safe. The node only has to catch up with a majority before that state's next task, and the pins that were
+ready to be dropped stay in the state until they count as orphans.
+"""
 
 _MARK_BYTES: Final = 8
 _SECOND_BYTES: Final = 4
@@ -42,22 +49,22 @@ _NO_MARK: Final = bytes(_MARK_BYTES)
 
 
 class Admission(enum.Enum):
-    """What to do with the turn of a task."""
+    """Whether a durable call or message (a *task*) may run on an opaque state now."""
 
     RUN = enum.auto()
     WAIT = enum.auto()
-    """The node is catching up."""
+    """The node must first fetch the latest task removals from a majority, because the task may already be done."""
     SKIP = enum.auto()
-    """The state has applied the task."""
+    """The state has already applied the task, so it is acknowledged without running again."""
     DROP = enum.auto()
-    """The task has been completed or cancelled."""
+    """The task is no longer stored, because it was completed or cancelled. It must not run."""
 
 
 class _Known:
-    """What this node knows about one state.
+    """This node's bookkeeping for the deduplication records (pins) in one opaque state.
 
     Attributes:
-        mark: the latest mark that this node has seen in the state.
+        mark: the latest mark that this node has seen in the state. The mark changes whenever pins are dropped.
         catch_up: the number of the catch-up round that this node began when it saw the mark. 0 if that round has ended,
             or if this node wrote the mark.
         released: the pins that may be dropped, because a majority has the removal of their tasks.
@@ -72,7 +79,7 @@ class _Known:
 
 
 class TaskPins:
-    """Checks and updates the pins of opaque states."""
+    """Keeps opaque states from applying a durable task twice, by storing a hash of the task (a *pin*) in the state."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
@@ -95,11 +102,14 @@ class TaskPins:
         return list(waiting)
 
     def release(self, state: EntryKey, pin: bytes) -> None:
-        """Marks a pin as no longer needed. The write of the state's next task drops it."""
+        """Allows a task's deduplication record to be dropped. That happens when the state applies its next task."""
         self._of(state).released.add(pin)
 
     def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
-        """Returns the pins to write after a task has run: adds its pin, and drops released and old orphan pins.
+        """Returns a state's deduplication records (pins) after it has applied a task.
+
+        The task's pin is added. Released pins are dropped, and so are old pins whose tasks can no longer exist
+        anywhere.
 
         Args:
             stamp: the stamp of the write. If pins are dropped, the new mark is derived from it.
@@ -118,7 +128,11 @@ class TaskPins:
         return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
 
     def _has_removals(self, state: EntryKey, mark: bytes) -> bool:
-        """Whether this node has caught up since it first saw `mark`, and so knows which unpinned tasks are done."""
+        """Whether this node has received the removal of every task whose deduplication record the state has dropped.
+
+        `mark` changes whenever records are dropped. On seeing a new mark, this starts a catch-up with a majority, and
+        returns False until it has ended.
+        """
         if mark == _NO_MARK:
             return True
         known, lease = self._of(state), self._kernel.lease
@@ -139,7 +153,7 @@ class TaskPins:
 
 
 def pin_of(task: EntryKey) -> bytes:
-    """Returns the hash by which a task is pinned."""
+    """Returns a task's *pin*: the hash of its key, which a state stores to record that it has applied the task."""
     text = f"{task.system}\0{task.key}".encode("utf-8", "surrogatepass")
     return blake2b(text, digest_size=_PIN_BYTES - _SECOND_BYTES).digest()
 

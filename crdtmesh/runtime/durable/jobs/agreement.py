@@ -28,18 +28,22 @@ from crdtmesh.runtime.registry.kernel import Kernel
 ROUND_TIMEOUT_NS: Final = 5_000_000_000
 
 RETRY_NS: Final = 200_000_000
-"""Pause after a round that failed or changed nothing. It is long enough for a competing node to finish its round."""
+"""The pause before a job's consensus round is retried, if the round failed or changed nothing.
+
+It is long enough for a competing node to finish its own round.
+"""
 
 CANCEL_NS: Final = 15_000_000_000
 """How long a node keeps trying to cancel a job.
 
-This is longer than the lease's grace period, after which the survivor of two voters can decide alone.
+This is longer than the lease's grace period. If one of exactly two voters is unreachable, the other can therefore wait
+out that period and then cancel the job alone.
 """
 
 ROUNDS_MAX: Final = 128
-"""The most ballots that a node requests at once. This is far below a voter's limit on open requests.
+"""A node requests no further ballots for jobs while this many of its consensus rounds are in flight.
 
-Concurrent requests share disk commits.
+Concurrent rounds share the voters' disk commits. The limit is far below a voter's own limit on open requests.
 """
 
 
@@ -105,7 +109,10 @@ class JobAgreement:
         self._queued.pop(job, None)
 
     def propose(self, record: Record, job: Job) -> None:
-        """Records the outcome of an attempt at this node; `job` is the attempt's version with its `ending`."""
+        """Stores the outcome of an attempt that ran here; `job` is the job with its `ending` set.
+
+        The outcome is final at once if this node may decide alone. Otherwise a majority must confirm it first.
+        """
         if job.label.startswith(FAILOVER) or self._decides_alone(job):
             self._store.finish(record, job)
         elif self._lease.is_survivor:
@@ -136,7 +143,9 @@ class JobAgreement:
         if job.node != self._here:
             return False
         ballot = job.ballot
-        if ballot is None:  # the id may exist elsewhere, so the node first waits for a majority
+        # The same job id may have been submitted at another node. Decide alone only after waiting in vain for a
+        # majority.
+        if ballot is None:
             return job.is_local and self._lease.state in (LeaseState.ISOLATED, LeaseState.SURVIVOR)
         return job.is_local or (
             self._lease.is_indispensable and self._replica.promised(records.key_of(job.id)) <= ballot
@@ -149,7 +158,10 @@ class JobAgreement:
         return job in self._latest
 
     def request_ballot(self, job: str) -> None:
-        """Queues a compare-and-set, unless a round is in flight. `_next_version` decides what it writes."""
+        """Queues a request for a ballot, to claim, take over or end a job. Does nothing while a round is in flight.
+
+        `_next_version` decides what is written under the ballot.
+        """
         if job not in self._latest:
             self._queued[job] = None
 
@@ -180,7 +192,7 @@ class JobAgreement:
             return None if job.is_claimed else job._replace(is_local=False)
         if not self._failover.is_orphan(job):
             return None
-        run = Run(lost_count=job.run.lost_count)  # a takeover is not the job's fault
+        run = Run(lost_count=job.run.lost_count)  # the takeover does not count as a crash against the job
         return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
 
     def answered(self, event: TicketEvent) -> None:

@@ -28,13 +28,19 @@ from gossip.timers import NEVER_NS
 MS_NS: Final = 1_000_000
 
 HOST_LOSSES_MAX: Final = JOB_DEFAULTS.policy.attempts
-"""Crashes after which a job becomes a dead letter, whatever its retry policy. An orderly shutdown does not count."""
+"""A job becomes a dead letter after it was blamed for this many host crashes, whatever its retry policy.
+
+An orderly shutdown of a host does not count.
+"""
 
 ANSWER_BYTES_MAX: Final = 1024 * 1024
-"""The largest result. Every node holds the results of all jobs in memory."""
+"""The size limit of a job's result. It is needed because every node holds the results of all jobs in memory."""
 
 PROGRESS_INTERVAL_NS: Final = 1_000_000_000
-"""How often a job's progress is stored. Each write is an event on every node, and people read no faster."""
+"""The minimum time between two writes of a job's progress.
+
+Each write is replicated to every node, and the people who watch a job do not need it more often.
+"""
 
 TEXT_CHARS_MAX: Final = 256
 TRACEBACK_CHARS_MAX: Final = 8_000
@@ -108,7 +114,7 @@ class Attempts:
         return job in self._by_job
 
     def hosts_with_suspect(self) -> list[HostId]:
-        """Returns the hosts that are running a suspect."""
+        """Returns the hosts that are running a job that is suspected of crashing hosts."""
         return list(self._suspects.values())
 
     def begin(self, record: Record, host: Host, *, is_failover: bool) -> bool:
@@ -142,7 +148,10 @@ class Attempts:
         return True
 
     def _version_of(self, attempt: Attempt, record: Record | None) -> Job | None:
-        """Returns the version that an attempt may write; None if the job has ended or has another owner."""
+        """Returns the job's current data with an attempt's progress, for writing; None if the attempt is outdated.
+
+        An attempt is outdated if its job has ended, was retried as a dead letter, or has another owner.
+        """
         if record is None or record.job.ending is not None or record.job.generation != attempt.job.generation:
             return None
         job = record.job if record.job.run == attempt.run else record.job._replace(run=attempt.run)
@@ -212,7 +221,8 @@ class Attempts:
         del self._by_job[attempt.job.id], self._by_call[attempt.turn.id]
         self._unwritten.pop(attempt.job.id, None)
         self._suspects.pop(attempt.job.id, None)
-        attempt.turn.deadline_ns = NEVER_NS  # the turn is never abandoned, because that would free its slot
+        # Never abandon the turn as overdue. That would free its slot although its handler may still be running.
+        attempt.turn.deadline_ns = NEVER_NS
         self._stopping.append(attempt)
 
     def take_freed(self) -> list[Kind]:
@@ -251,7 +261,7 @@ class Attempts:
             self._crashed(jobs)
 
     def _failed(self, record: Record, job: Job, failure: CallFailure, attempt: Attempt) -> None:
-        if failure.code is ErrorCode.TIMEOUT:  # the job's own time limit, so it is never transient
+        if failure.code is ErrorCode.TIMEOUT:  # it exceeded its own time limit, which must count as an attempt
             failure = failure._replace(outcome=Outcome.UNKNOWN)
         age_ms = self._kernel.agreed_ms - job.asked_ms
         retry = decide(JOB_DEFAULTS, attempt.policy, failure, attempts=job.failures, age_ms=age_ms, name=job.id)
@@ -268,7 +278,7 @@ class Attempts:
         self._wait(record, job, failure, retry.delay_ns)
 
     def recover(self) -> None:
-        """Counts this node's own crash against the jobs that its previous process was running."""
+        """After a restart, treats the jobs that this node was running like the jobs of a crashed host."""
         jobs: list[tuple[Record, Job]] = []
         for name in list(self._store.marked_running):
             record = self._store.find(name)

@@ -13,14 +13,17 @@ from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 
 CACHED_MAX: Final = 1_024
-"""The most records, and the most calls. A node works on fewer jobs than this within one commit."""
+"""The capacity of the cache of job records, and of the cache of their calls.
+
+A node works on fewer jobs than this between two commits.
+"""
 
 CALL_BYTES_MAX: Final = 4_096
-"""A larger call is not cached, because the cache would hold a second copy of its argument."""
+"""The largest call of a job that is cached. Caching a larger call would double the memory for its argument."""
 
 
 class Record(NamedTuple):
-    """A decoded record.
+    """A job's decoded record, which may hold several versions of the job that different nodes wrote (`records`).
 
     Attributes:
         job: the version with the highest rank. Its counters include the attempts of failovers.
@@ -38,7 +41,10 @@ class Record(NamedTuple):
 
     @property
     def shown(self) -> Job:
-        """The version that clients see: a running failover version if there is one, otherwise `job`."""
+        """The version of the job that clients see.
+
+        That is `job`, unless one of exactly two voters is running the job because the other, its owner, is unreachable.
+        """
         for failover in self.failovers:
             if failover.run.is_running:
                 return failover
@@ -46,7 +52,7 @@ class Record(NamedTuple):
 
 
 class Observed:
-    """The state of an entry at one moment. `view` is None if the entry was empty."""
+    """Remembers an entry's version, to check later that the entry is unchanged. `view` is None if it was empty."""
 
     __slots__ = ("key", "version", "view")
 
@@ -83,7 +89,7 @@ class CachedRecord:
 
 
 class JobCache:
-    """Two bounded caches by job id. A full cache is emptied."""
+    """Caches the decoded records and calls of jobs, by job id. A cache that is full is emptied."""
 
     def __init__(self, replica: Replica) -> None:
         self._replica = replica

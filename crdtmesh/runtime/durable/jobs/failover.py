@@ -15,11 +15,14 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
 
 MISSING_NS: Final = 5_000_000_000
-"""How long an owner must be both unlinked and absent from the members. A plain restart takes less."""
+"""How long a job's owner must have been both unreachable and missing from the members before it counts as failed.
+
+An ordinary restart takes less, so it does not cause a takeover.
+"""
 
 
 class Failover:
-    """This node's view of the other owners.
+    """Tracks which of the other nodes that own jobs have failed, and decides whether this node takes over their jobs.
 
     Attributes:
         failed: the owners that have failed. This node may take over their jobs. If it is the survivor of two voters, it
@@ -65,7 +68,9 @@ class Failover:
     def is_orphan(self, job: Job) -> bool:
         """Whether the owner of a job has failed."""
         if job.node in self.failed and not self._has_failed(job.node):
-            self.failed -= {job.node}  # this job is skipped now, so `update` must report its owner again
+            # The owner is back. Remove it, so that `update` reports its next failure and its jobs are reviewed
+            # then.
+            self.failed -= {job.node}
         return job.node in self.failed
 
     def is_protected(self, job: Job) -> bool:
@@ -79,7 +84,11 @@ class Failover:
         return job.node in self._lease.voters or not self.is_orphan(job)
 
     def is_successor(self, job: Job) -> bool:
-        """Whether this node should take over a job. The hash only spreads the work; the ballot decides."""
+        """Whether this node is the one that should take over a job of a failed owner.
+
+        A rendezvous hash of the job's id spreads the jobs over the candidates. If two nodes both think that they are
+        chosen, the ballot decides.
+        """
         address = ActorAddress(MESH_SYSTEM, job.id)
         has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
         if self._store.is_legacy(job):
@@ -91,7 +100,8 @@ class Failover:
         able = [node for node, offer in offers.items() if node in voters and offer.job_hosts is not None]
         if has_host or able:
             return has_host and self._kernel.placement.owns(address, able)
-        # No voter has a host. A voter takes the job in order to transfer it, or to complete its proposed outcome.
+        # No voter has a host for the actor, but only voters may take over. One of them does so anyway, to pass the job
+        # to a non-voter that has a host, or to finalize an outcome that the owner had proposed.
         is_useful = bool(offering) or job.ending is not None
         linked = sorted(node for node in voters.intersection(self._routes.reachable) if not self.is_missing(node))
         return is_useful and self._kernel.placement.owns(address, linked)

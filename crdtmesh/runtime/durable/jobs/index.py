@@ -39,7 +39,11 @@ class _Group:
 
 
 class _Entry:
-    """One open job. `needs_slot` is False if the job cannot start even when it is due."""
+    """The index entry of an unfinished job.
+
+    `needs_slot` says whether the job counts toward its owner's load. It is False if the job cannot use a free slot, for
+    example because its call has not arrived.
+    """
 
     __slots__ = ("due_ms", "group", "needs_slot", "owner", "stage")
 
@@ -84,7 +88,7 @@ class JobIndex:
         return entry is not None and entry.stage is _Stage.DELAYED
 
     def load(self, kind: Kind, node: str) -> int:
-        """Returns how many slots a node's running and due jobs of one kind need."""
+        """Returns a node's load for one actor and action: the number of its jobs that are running or ready to run."""
         group = self._groups.get(kind)
         return 0 if group is None else group.loads[node]
 
@@ -100,7 +104,8 @@ class JobIndex:
         else:
             stage = _Stage.WAITING
         group = self._groups.get(job.kind) or self._groups.setdefault(job.kind, _Group(job.kind))
-        # A waiting suspect may not use a free slot, so it must not keep other jobs away from its node.
+        # A job that is suspected of crashing hosts may have to wait even if slots are free. While it waits, it does not
+        # count as load, or it would keep other jobs away from its node.
         needs_slot = has_call and job.ending is None and (job.run.is_running or not job.is_suspect)
         owner = sys.intern(job.node)
         entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
@@ -172,7 +177,7 @@ class JobIndex:
             group.waiting = dict(sorted(group.waiting.items(), key=lambda item: item[1]))
 
     def counts(self) -> Iterator[WorkCount]:
-        """Yields one row for each kind of open jobs. Complexity: O(kinds)."""
+        """Yields the numbers of unfinished jobs for each pair of actor and action. Complexity: O(pairs)."""
         for (actor, action), group in self._groups.items():
             yield WorkCount(
                 CallKind.JOB.value,

@@ -49,10 +49,13 @@ from crdtmesh.runtime.work_counts import WorkCount
 from gossip.timers import NEVER_NS
 
 CHECK_NS: Final = 1_000_000_000
-"""Interval of the check for missing owners and for jumps of the wall clock. It costs O(nodes + kinds)."""
+"""The interval of the check for failed job owners and for jumps of the wall clock.
+
+Its cost grows with the number of nodes and of job actions, not with the number of jobs.
+"""
 
 SLICE: Final = 200
-"""Jobs that one loop iteration reviews or places. Each takes up to 0.1 ms."""
+"""The most jobs that one loop iteration examines or starts. Each takes up to 0.1 ms."""
 
 _CALL_LOST: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's argument is on no node")
 
@@ -92,9 +95,10 @@ class Jobs:
         self._check_ns = 0
         # Kinds (actor and action) that may have both a ready job and a free slot.
         self._woken: dict[Kind, None] = {}
-        # This node's jobs whose next step depends on the state of the lease.
+        # This node's jobs that must be examined again when the node gains or loses its majority.
         self._on_lease: dict[str, None] = {}
-        # Jobs to review as soon as possible, jobs to review at a set time, and retries with their stored due time.
+        # The jobs to pass to `_review`: `_backlog` as soon as possible, `_reviews` at a set time, and `_retries` when
+        # their backoff ends. A retry also has its stored due time, which shows whether it is outdated.
         self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
         self._reviews: list[tuple[int, str]] = []
         self._review_ns: dict[str, int] = {}
@@ -105,7 +109,10 @@ class Jobs:
     # --- callers
 
     def find(self, job: str) -> Job | None:
-        """Returns a job as this node knows it, or None. Wait for a commit before sending it to a client."""
+        """Returns a job as this node knows it, or None.
+
+        The data may not be on disk yet, so wait for a commit before sending it to a client.
+        """
         record = self._store.find(job)
         return None if record is None else record.shown
 
@@ -215,7 +222,11 @@ class Jobs:
     # --- deciding
 
     def _review(self, name: str, record: Record | None, *, is_overdue: bool = False) -> None:
-        """Takes the next step for a job. `is_overdue` says that another node has had time to finish its round."""
+        """Examines a job and takes this node's next step for it, such as queueing it, taking it over or ending it.
+
+        `is_overdue` is True if a scheduled wait has passed, so any node that was confirming an outcome has had time to
+        finish.
+        """
         self._attempts.stop_if_outdated(name, record)
         if record is None or record.job.is_final:
             self._ready.remove(name)
@@ -264,7 +275,11 @@ class Jobs:
         self._review_after(job.id, CHECK_NS)
 
     def _secure(self, record: Record) -> None:
-        """Claims an unclaimed job under a ballot, or allows takeovers of a job that was accepted without a majority."""
+        """Makes this node's ownership of a job safe against other nodes, as soon as a majority is reachable.
+
+        If the same id may have been submitted elsewhere, the job is claimed under a ballot. If the job was accepted
+        without a majority, its `is_local` flag is cleared, so that others may take it over if this node fails.
+        """
         job = record.job
         if job.is_claimed and not job.is_local:
             return
@@ -275,10 +290,13 @@ class Jobs:
             self._store.write(record, job._replace(is_local=False))
 
     def _without_call(self, record: Record) -> None:
-        """Handles an owned job whose call is missing. It waits a day, because a stopped node may have the call."""
+        """Handles a job of this node whose record has arrived without its call, which holds the argument.
+
+        The job fails only after a day, because the call may be on a node that is stopped.
+        """
         job = record.job
         ended = next((each for each in record.versions if each.is_final and each.generation == job.generation), None)
-        if ended is not None:  # an isolated node has finished it, and cleared the call
+        if ended is not None:  # a node without a majority has finished the job and removed its call
             self._agreement.propose(record, job._replace(ending=ended.ending))
         elif self._kernel.agreed_ms - job.asked_ms > UPGRADE_MS_MAX and self._lease.may_take_over:
             self._agreement.cancel(job, _CALL_LOST)
@@ -294,7 +312,7 @@ class Jobs:
             self._agreement.request_ballot(job.id)
 
     def _lane_of(self, record: Record | None) -> Lane | None:
-        """Returns the lane in which a job waits for a slot; None if this node may not start it."""
+        """Returns the queue (`Lane`) in which a job should wait for a free slot; None if this node may not start it."""
         if record is None or not record.has_call or record.job.ending is not None:
             return None
         job = record.job
@@ -303,7 +321,7 @@ class Jobs:
         if not self._may_start_as_owner(job) and not self._may_start_as_survivor(job):
             return None
         if any(each.run.is_running and not self._failover.is_missing(each.node) for each in record.failovers):
-            self._review_after(job.id, CHECK_NS)  # the other voter began it while this node was away
+            self._review_after(job.id, CHECK_NS)  # the other of two voters started it during a partition
             return None
         if job.id in self._store.accepted_alone and not self._lease.may_run_own_work:
             return Lane.IMMEDIATE
@@ -397,15 +415,15 @@ class Jobs:
         self._arm()
 
     def tick(self, *, now_ns: int) -> None:
-        """Does the work whose time has come."""
+        """Stores progress, checks for failed owners, and examines the jobs that have become due."""
         self._attempts.write_progress()
         if self._check_ns <= now_ns:
             self._check_ns = now_ns + CHECK_NS
             self._lease_changed()
             self._review_jobs_of(self._failover.update())
             self._slots.release_holds()
-            # Recheck all kinds, because no event reports that a transfer pause has ended or that a call of a task actor
-            # has freed a slot.
+            # Recheck the queues of all actions, because two changes come without an event: the pause between transfers
+            # ends (`slots.HOLD_NS`), or an ordinary call of a TASK actor frees a slot that it shares with jobs.
             self._woken.update(dict.fromkeys(self._ready.kinds))
         self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
         while self._retries and self._retries[0][0] <= now_ns:

@@ -8,21 +8,27 @@ from typing import TypeAlias
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 
 _Item: TypeAlias = tuple[int, int, int, str]
-"""The negated priority, the time since which the job is due, a sequence number, and the id."""
+"""A queued job, in sort order: its negated priority, when it was first due, a sequence number, and its id."""
 
 
 class Lane(enum.IntEnum):
-    """A queue for jobs with the same start condition. Separate lanes prevent head-of-line blocking."""
+    """The condition under which a queued job may start.
+
+    Each condition has its own queue, so that a job that cannot start does not block jobs that can.
+    """
 
     NORMAL = enum.auto()
     SUSPECT = enum.auto()
     """Jobs that are suspected of crashing their hosts. A host runs only one suspect at a time."""
     IMMEDIATE = enum.auto()
-    """New jobs that may start before this node has a majority."""
+    """Jobs with a generated id that this node accepted without a majority. They need not wait for the grace period."""
 
 
 class _Heap:
-    """The heap of one lane of one kind. Removed items stay until they reach the top or outnumber the live items."""
+    """The queued jobs of one actor, action and `Lane`.
+
+    Removal is lazy: an item stays until it reaches the top, or until removed items outnumber the live ones.
+    """
 
     __slots__ = ("count", "items", "kind", "lane")
 
@@ -34,7 +40,7 @@ class _Heap:
 
 
 class ReadyJobs:
-    """Priority queues with O(log n) insertion and amortised O(log n) removal."""
+    """The jobs that wait for a free slot at this node. Insertion takes O(log n), and removal amortised O(log n)."""
 
     def __init__(self) -> None:
         self._heaps: dict[Kind, dict[Lane, _Heap]] = {}
@@ -43,11 +49,11 @@ class ReadyJobs:
 
     @property
     def kinds(self) -> Iterable[Kind]:
-        """The kinds that have queued jobs."""
+        """The (actor, action) pairs that have queued jobs."""
         return self._heaps.keys()
 
     def has(self, kind: Kind) -> bool:
-        """Whether jobs of a kind are queued."""
+        """Whether any jobs of this actor and action are queued."""
         return kind in self._heaps
 
     def put(self, job: Job, lane: Lane) -> None:

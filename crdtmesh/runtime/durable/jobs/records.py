@@ -45,7 +45,7 @@ Ending: TypeAlias = CallFailure | tuple[str, bytes]
 """A failure, or the type URL and payload of a result."""
 
 STORE_FORMAT: Final = 6
-"""The store format of every version except the legacy one."""
+"""The data format that a node's disk needs once it has a job record in any layout other than the legacy one."""
 
 LEGACY: Final = ""
 SUBMITTED: Final = "submitted:"
@@ -56,7 +56,10 @@ FINAL: Final = "final:"
 LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
 
 GENERATION_NOTE: Final = "generation"
-"""The key in a dead letter's `notes` that holds the generation which a retry starts."""
+"""The key in a failed job's `CallDetails.notes` that holds the job's next generation number.
+
+When an operator retries the dead letter, that number makes the job outrank its earlier final outcome.
+"""
 
 CANCELLED: Final = CallFailure(
     *(0, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN),
@@ -68,7 +71,8 @@ _UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "
 _MARK: Final = f"{SEPARATOR}job"
 _TYPE: Final = "LWWMap"
 
-# The types of a version's leading fields, and of the fields that it shares with the legacy key `more`.
+# The expected types of a stored version's fields, for validation. `_MORE_TYPES` follow `_HEAD_TYPES`, and are stored
+# separately, under the key `more`, in the legacy format.
 _HEAD_TYPES: Final = [str, str, str, str, int, str, bool, int, float, str]
 _MORE_TYPES: Final = [int, int, int, int, int, int, int, str, str]
 
@@ -99,7 +103,7 @@ class Run(NamedTuple):
 
 
 class Job(NamedTuple):
-    """One version of a job.
+    """A job's owner, progress and outcome, as one node wrote them. A job's record may hold several such *versions*.
 
     Attributes:
         at_ms: the due time in the key of its call, in Unix milliseconds; 0 for at once.
@@ -182,7 +186,10 @@ class Job(NamedTuple):
 
     @property
     def ballot(self) -> Ballot | None:
-        """The ballot of this version; None if it has not been written under one. Legacy versions have ballot zero."""
+        """The ballot under which this version of the job was written; None for an unclaimed or failover version.
+
+        Versions in the legacy format count as ballot zero.
+        """
         if self.label in (LEGACY, BALLOT):
             return NO_BALLOT
         return ballot_of(bytes.fromhex(self.label.removeprefix(BALLOT))) if self.label.startswith(BALLOT) else None
@@ -212,12 +219,15 @@ def job_in(key: EntryKey) -> str:
 
 
 def label_of(ballot: Ballot) -> str:
-    """Returns the label of the version that is written under a ballot."""
+    """Returns the key under which a job's record stores the version that is written under this ballot."""
     return BALLOT + ballot.encode().hex()
 
 
 def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
-    """Returns a version's sort key; see the module's table. Among submissions, more progress ranks higher."""
+    """Returns the sort key that decides which version of a job counts; see the table in the module's docstring.
+
+    If a job was submitted at several nodes, the submission that has progressed furthest ranks highest.
+    """
     if job.label.startswith(SUBMITTED):
         return job.generation, int(job.is_final), job.ending is not None, job.attempt > 0, not job.is_local, job.label
     if job.label == LEGACY:
@@ -230,7 +240,10 @@ def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
 
 
 def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
-    """Returns the version with the highest rank, and the unfinished failover versions, which have no rank."""
+    """Returns the winning version of a job, and the versions that record a surviving voter's unfinished attempts.
+
+    The latter take no part in the ranking, because they do not change the job's owner.
+    """
     best: Job | None = None
     failovers: list[Job] = []
     for job in versions:
@@ -266,7 +279,8 @@ def legacy_target(job: Job) -> Operation:
 def versions_in(job: str, record: Mapping[str, Any]) -> list[Job]:
     """Returns the readable versions in a record.
 
-    A legacy version is never marked final here, because that depends on whether its call is still stored.
+    A version in the legacy format is returned with `is_final` False. Whether it is final depends on whether the job's
+    call is still stored, which `JobStore` checks.
     """
     found = [_version(job, key, value) for key, value in record.items() if key not in LEGACY_KEYS]
     if "job" in record:

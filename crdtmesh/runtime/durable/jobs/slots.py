@@ -19,7 +19,7 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 
 HOLD_NS: Final = 1_000_000_000
-"""The length of a *hold*: after receiving a job, a node transfers no `is_placed` job of that kind for this long.
+"""After a node has received a job from another node, it keeps already transferred jobs of that action this long.
 
 Each node's view of free slots lags, so without this pause two nodes could transfer a job back and forth as fast as
 their link allows.
@@ -41,11 +41,14 @@ class Slots:
         self._held_until: dict[Kind, int] = {}
 
     def received(self, kind: Kind) -> None:
-        """Records that another node has transferred a job here."""
+        """Records that another node has transferred a job here, which pauses onward transfers for `HOLD_NS`."""
         self._held_until.setdefault(kind, self._kernel.now_ns + HOLD_NS)
 
     def release_holds(self) -> list[Kind]:
-        """Ends the holds that have expired, or all if the node is draining. Returns their kinds."""
+        """Ends the expired pauses in passing jobs on (`HOLD_NS`), or all pauses if the node is shutting down.
+
+        Returns the (actor, action) pairs concerned.
+        """
         now_ns, is_draining = self._kernel.now_ns, self._router.is_draining
         kinds = [kind for kind, until_ns in self._held_until.items() if is_draining or until_ns <= now_ns]
         for kind in kinds:
@@ -72,7 +75,7 @@ class Slots:
         host = min(free, key=lambda each: _busy(each, kind), default=None)
         if not may_transfer or job.is_suspect or (host is not None and job.is_placed):
             return host
-        if not self._kernel.lease.is_current:  # a link may look alive for some time after a partition has begun
+        if not self._kernel.lease.is_current:  # without a majority, the other node may be unreachable too
             return host
         utilisation, node = self._least_loaded(job, limit)
         own = 1.0 if host is None else sum(_busy(each, kind) for each in hosts) / (limit * len(hosts))
@@ -95,7 +98,8 @@ class Slots:
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
         """Returns the load per slot and the name of the least loaded other node. The name is empty if there is none.
 
-        An older node announces no slots. It is assumed to have `limit` of them, and gets legacy jobs only.
+        An older node does not announce its number of slots. It is assumed to have `limit` slots, and gets only jobs in
+        the legacy format, because it cannot read the others.
         """
         found: list[tuple[float, str]] = []
         for node, offer in self._offers.by_node(job.actor).items():

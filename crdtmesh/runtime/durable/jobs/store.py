@@ -20,12 +20,12 @@ from crdtmesh.runtime.state.durable_calls import ASKED_NOTE
 __all__ = ["JobStore", "Record"]
 
 TTL_MS_DEFAULT: Final = 24 * 3_600_000
-"""How long a result is stored by default. A caller that asks for it the next morning still gets it."""
+"""How long a job's result is stored by default: a day, so that a caller can still fetch it the next morning."""
 
 _CLEAR: Final = (Operation("clear"),)
 
 AddDeadLetter: TypeAlias = Callable[[ScheduledCall, CallFailure, Sequence[Part]], None]
-"""Replaces a call by a dead letter, and writes further parts in the same event."""
+"""A function that replaces a job's call by a dead letter, and makes the given further changes atomically with it."""
 
 
 class JobStore:
@@ -114,10 +114,14 @@ class JobStore:
     def _resolve_legacy(self, job: Job, value: Any) -> Job:
         """Decides whether a legacy job has ended.
 
-        The job is open while its call exists, unless the call belongs to a repeated submission.
+        In the legacy format, removing the call is what ends a job, and restoring it retries a dead letter. The
+        exception is a call that a newer node stored when the finished job's id was submitted again; that job stays
+        ended.
         """
         if self._replica.peek(job.call_key) is None:
-            if job.ending is None:  # an older node has dropped the call; the owner stores the outcome
+            # An older node has dropped the job without writing an outcome. `is_running` makes the owner write one
+            # (`tidy`).
+            if job.ending is None:
                 return job._replace(ending=records.DROPPED, is_final=True, run=Run(is_running=True))
             return job._replace(is_final=True, run=job.run._replace(is_running=False))
         if job.ending is None:
@@ -135,9 +139,10 @@ class JobStore:
         return _reset(job)._replace(generation=generation, label=SUBMITTED + job.node, is_claimed=False, is_local=False)
 
     def take_change(self, job: str) -> tuple[bool, Record | None]:
-        """Like `refresh`, but also returns False if the previous call has already returned this state of the job.
+        """Updates the index after a change of a job. Returns whether this state of the job is new, and its record.
 
-        One replication event changes up to three entries of a job, and each change is reported separately.
+        One replication event changes up to three entries of a job, and each change is reported separately. The flag is
+        False for the repeated reports, so that callers handle the change only once.
         """
         cached = self._read(job)
         if cached is not None:
@@ -176,7 +181,7 @@ class JobStore:
     # --- writing; on a read-only node nothing is written
 
     def is_legacy(self, job: Job) -> bool:
-        """Whether the rules of older nodes apply: no ballots, and the last write wins."""
+        """Whether a job follows the rules of older nodes, which use no ballots and let the last write win."""
         return job.label == LEGACY and not self._kernel.records_owners
 
     def create(self, job: Job, call: ScheduledCall, *, has_record: bool) -> None:
@@ -208,7 +213,7 @@ class JobStore:
         if job.label != record.job.label and not job.label.startswith(FAILOVER):
             superseded = records.LEGACY_KEYS if record.job.label == LEGACY else (record.job.label,)
         operations = [*records.operations(job), *_removals(superseded)]
-        # A record that is open again must lose the expiry of its earlier outcome.
+        # If the job was retried after it had ended, cancel the expiry that was set for its earlier outcome.
         ttl_ms = None if self._replica.expires_ms(key) is None else 0
         is_sole = record.keys == (job.label,) and self.find(job.id) is record
         return self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms), job if is_sole else None)
@@ -238,7 +243,7 @@ class JobStore:
         self.refresh(job.id)
 
     def tidy(self, record: Record) -> None:
-        """Cleans up after a final outcome: removes this node's repeated submission, or a call that arrived late."""
+        """Removes leftovers of a job that has ended: this node's duplicate submission, or a call that arrived late."""
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:
@@ -247,7 +252,8 @@ class JobStore:
         elif job.node == self._here and job.run.is_running:
             self.finish(record, job)
         elif job.node == self._here and record.has_call:
-            # The time identifies the submission: after the result has expired, the id may be used for a new job.
+            # Remove the call only if its submission time matches the job's. Otherwise it belongs to a new job that
+            # reuses the id, after this job's result expired on another node.
             call = self.call_of(job)
             if call is not None and records.number_in(call.about.notes, ASKED_NOTE) == job.asked_ms:
                 self._apply(job.id, Update(call.key, _CLEAR))
@@ -265,10 +271,10 @@ class JobStore:
         return event
 
     def _written(self, key: EntryKey, job: Job) -> CachedRecord | None:
-        """Returns a record whose only key holds a version that was just written, without decoding it if possible."""
+        """Builds a job's record from the version that was just written as its only content, to avoid decoding it."""
         entry = Observed(self._replica, key)
         if entry.view is None or job.label == LEGACY or isinstance(job.ending, CallFailure):
-            return self._read(job.id)  # the stored form of these has fewer fields
+            return self._read(job.id)  # these lose fields when stored, so the stored form must be read
         return self._combine(entry, [job], (FINAL + job.label if job.is_final else job.label,))
 
 
@@ -285,7 +291,10 @@ def _reset(job: Job) -> Job:
 
 
 def _with_attempts_of(failover: Job, job: Job) -> Job:
-    """Returns the job with a failover version's counters, unless that version has made fewer attempts."""
+    """Returns a job with the attempt counters from `failover`, if `failover` has made at least as many attempts.
+
+    `failover` is what one of exactly two voters wrote while it ran the job in place of the unreachable owner.
+    """
     if failover.attempt < job.attempt:
         return job
     return job._replace(

@@ -37,7 +37,10 @@ ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
 """The limit on the total size of stored results. Every node holds them in memory."""
 
 AT_ONCE_MS: Final = 10
-"""A job that is due this soon counts as due at once. It covers the time between reading a request and storing it."""
+"""A job that is due within this time is stored as having no delay.
+
+The tolerance covers the time between computing a request's due time and storing the job.
+"""
 
 # The numeric options in a submission's metadata: each option's name (for errors and the call's `notes`) and range.
 _NUMBERS: Final = {
@@ -59,7 +62,10 @@ class Submissions:
         self._replies = replies
 
     def submit(self, turn: Turn, now_ns: int) -> None:
-        """Stores a job and replies. A known id gets the same reply, and changes nothing."""
+        """Stores a job and acknowledges it.
+
+        Submitting a known id again is acknowledged too, and starts no second job.
+        """
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
@@ -97,7 +103,11 @@ class Submissions:
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
 
     def _first_version(self, job: Job, *, is_new: bool) -> Job:
-        """Gives a job ballot zero if no other node can have its id. Otherwise it has to be claimed first."""
+        """Returns a new job's first stored version.
+
+        If no other node can have a job with this id, the job gets ballot zero, which needs no consensus round, and may
+        start at once. Otherwise this node must first claim the job under a ballot.
+        """
         if not self._kernel.records_owners:
             return job
         lease = self._kernel.lease

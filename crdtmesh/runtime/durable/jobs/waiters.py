@@ -42,7 +42,7 @@ class JobWaiters:
                 continue
             if not (job.is_final if seen is None else job.version != seen):
                 self._waiting.setdefault(job.id, []).append((turn, seen))
-            elif turn.has_written:  # an operator's drop
+            elif turn.has_written:  # the waiter is an operator's request to drop the job
                 self._replies.hold(turn, STATE_CHANGED, b"")
             else:
                 self._replies.reply(turn, NO_PAYLOAD, b"")

@@ -41,16 +41,18 @@ class Backlog:
         self.count = self.size_bytes = 0
         self.taken: dict[bytes, Stored] = {}
         self.hosted_ns = now_ns
-        # Heaps of the unread blocks, and of the messages in the blocks that were read. Both may hold removed items.
+        # Blocks are decoded lazily. `_unread` is a heap of the blocks that are not decoded yet, and `_next` a heap of
+        # the messages from decoded blocks. Both may hold items that have since been removed.
         self._unread: list[tuple[int, EntryKey]] = []
         self._read: set[EntryKey] = set()
         self._next: list[Stored] = []
         self._skipped: list[Stored] = []
-        # Duplicates by operation id. They wait until the taken message with the same id has ended.
+        # Second copies of messages that are being delivered, by operation id. A retried publish can store a message
+        # twice, and the copy is not handed out until the first delivery has ended.
         self._repeated: dict[bytes, list[Stored]] = {}
 
     def elements(self, block: EntryKey) -> Mapping[bytes, Any]:
-        """Returns the encoded messages of a block, each with its dots."""
+        """Returns a block's encoded messages, each mapped to the dots of the replication events that added it."""
         view = self._replica.read(block)
         return {} if view is None else view.store.keys
 
@@ -86,7 +88,7 @@ class Backlog:
             heappush(self._next, Stored(place, name, block, element))
 
     def peek(self) -> Stored | None:
-        """Returns the message with the lowest position that is neither taken nor skipped. Complexity: O(log n)."""
+        """Returns the next message to deliver: the earliest that is neither taken nor skipped. Complexity: O(log n)."""
         unread, heap = self._unread, self._next
         while unread or heap:
             if unread and (not heap or unread[0][0] <= heap[0].place):

@@ -22,7 +22,8 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.message_blocks import head_of, time_ms
 from crdtmesh.runtime.registry.kernel import Kernel
 
-# Every node holds all backlogs in memory.
+# The limits on the messages that wait for one consumer group. They are needed because every node holds all backlogs in
+# memory.
 COUNT_MAX: Final = 200_000
 SIZE_BYTES_MAX: Final = 64 << 20
 AGE_MS_MAX: Final = 30 * 24 * 3_600_000
@@ -31,9 +32,14 @@ SWEEP_NS: Final = 60_000_000_000
 """How often each backlog is checked for a host and for its age."""
 
 ABANDONED_NS: Final = 3_600_000_000_000 + SWEEP_NS
-"""How long a group must lack a host to be abandoned: an hour, plus one sweep in which a host may go unnoticed."""
+"""How long a consumer group must have had no host before its old messages may be dropped.
 
-# A full backlog is reduced by this fraction at once, so that a busy topic does not flood the dead letters.
+That is an hour, plus one sweep interval, because the time at which the group last had a host may be that much out of
+date.
+"""
+
+# When an abandoned subscriber's backlog is full, a tenth of it is dropped at once. Each drop leaves a dead letter, so
+# dropping messages one by one would flood the dead letters.
 _DROPPED_PART: Final = 10
 
 
@@ -67,7 +73,8 @@ class BacklogLimits:
     def refusal(self, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
         """Returns why a message is refused, or None if all these backlogs accept it.
 
-        If only abandoned backlogs are full, their oldest messages are dropped to make room.
+        If the subscribers of all full backlogs have had no host for an hour, their oldest messages are dropped to make
+        room.
         """
         full = [
             each
@@ -85,12 +92,12 @@ class BacklogLimits:
         return None
 
     def note_host(self, backlog: Backlog) -> None:
-        """Records whether the group has a host now."""
+        """If the backlog's subscriber has a host on any live node, restarts the time until it counts as abandoned."""
         if self._has_host(backlog.group.actor):
             backlog.hosted_ns = self._kernel.now_ns
 
     def sweep(self, backlog: Backlog) -> None:
-        """Drops the messages of an abandoned group that are older than `AGE_MS_MAX`."""
+        """Drops the messages older than `AGE_MS_MAX`, if their subscriber has had no host for an hour."""
         self.note_host(backlog)
         until_ms = self._kernel.agreed_ms - AGE_MS_MAX
         old = [block for block, (began, _, _) in backlog.blocks.items() if time_ms(began) < until_ms]
@@ -138,6 +145,8 @@ class BacklogLimits:
                 )
                 self._kernel.replica.update(block, removals, ticket=None, wall_ms=self._kernel.wall_ms)
         except ReplicationError:
-            return  # the node is read-only, so the message that needs the room is refused too
-        for block in dict.fromkeys(block for block, _ in dropped):  # now, so that the next message drops no more
+            return  # the node is read-only, so it cannot store the new message either
+        # Update the counts now, without waiting for the replica's change event. Otherwise the next message would find
+        # the backlog still full and drop more.
+        for block in dict.fromkeys(block for block, _ in dropped):
             backlog.changed(block, backlog.elements(block), ())

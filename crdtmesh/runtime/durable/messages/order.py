@@ -21,12 +21,12 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
 GAP_RECHECK_NS: Final = 100_000_000
-"""How often a waiting message is checked again."""
+"""How often a message that waits for a possibly missing predecessor is checked again."""
 
 MISSING_NS_MAX: Final = 15_000_000_000
 
-# How many runs, and (shard, run) pairs, are remembered, at about 200 bytes each. Forgetting one only causes another
-# wait.
+# The most publishing processes, and the most (shard, process) pairs, whose progress is remembered, at about 200 bytes
+# each. Forgetting them is safe: the next message may only have to wait again.
 _SOURCES_MAX: Final = 16_384
 
 
@@ -42,20 +42,24 @@ class MessageOrder:
         self._replica = kernel.replica
         self._remote_offers = remote_offers
         self._linked = linked
-        # By shard and run: the dot up to which all events have arrived or timed out, and the arrival times of the
-        # events after a gap.
+        # Both are keyed by system, shard and publishing process. `_complete` is the dot up to which all replication
+        # events have arrived or were given up on. `_late` has the arrival time and dot of the messages after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
-        # When the first message of each publisher run (replica id) arrived. A run is `_cleared` once it has stopped
-        # waiting for the messages of its node's earlier runs: they have arrived, or `MISSING_NS_MAX` has passed.
+        # When the first message of each publishing process (by replica id) arrived. A process is added to `_cleared`
+        # once its messages no longer wait for those that its node published before restarting: these have arrived, or
+        # `MISSING_NS_MAX` has passed.
         self._arrived_ns: dict[bytes, int] = {}
         self._cleared: set[bytes] = set()
-        # The latest catch-up round, and the runs that had arrived when it began.
+        # The latest catch-up round, and the publishing processes whose first message had arrived when it began.
         self._round = 0
         self._covered: set[bytes] = set()
 
     def arrived(self, block: EntryKey, dot: Dot) -> None:
-        """Starts a message's timeouts on arrival, so that they run while earlier messages are being delivered."""
+        """Records a message's arrival, from which its wait for missing predecessors is timed.
+
+        The wait thus overlaps with the delivery of earlier messages, instead of starting when this message is next.
+        """
         if len(self._arrived_ns) >= _SOURCES_MAX:
             self._arrived_ns, self._cleared, self._covered = {}, set(), set()
         self._arrived_ns.setdefault(self._replica.writer_of(block, dot), self._kernel.now_ns)
@@ -73,18 +77,19 @@ class MessageOrder:
         if run not in self._covered:
             self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
         linked = self._linked()
-        # A node that is read-only answers no catch-up, and neither does a voter that does not count toward quorum.
+        # A read-only peer does not answer catch-up requests, so it is left out. Neither does a voter that does not
+        # count toward quorum yet, so the wait below is limited unless this node has a majority.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
         if not kernel.lease.has_caught_up_with(self._round, working):
             return kernel.lease.is_current or kernel.now_ns < arrived_ns + MISSING_NS_MAX
         others = (kernel.lease.voters | self._remote_offers.live) - {kernel.placement.node}
         if any(node not in linked for node in others) and kernel.now_ns < arrived_ns + MISSING_NS_MAX:
-            return True  # the node without a link may be the publisher
+            return True  # an unlinked node may be the publisher, and have the earlier messages
         self._cleared.add(run)
         return False
 
     def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
-        """Returns whether this node is still waiting for an earlier event from the same run and shard."""
+        """Whether this node still waits for a replication event that the same process wrote earlier in this shard."""
         now_ns = self._kernel.now_ns
         source = block.system, self._replica.shard_of(block), dot >> DOT_BITS
         before = self._complete.get(source, dot >> DOT_BITS << DOT_BITS)

@@ -46,8 +46,8 @@ from crdtmesh.runtime.workflow import Broadcast
 TAKEN_MAX: Final = 1_024
 """The most messages of one group that are in flight or await a retry. If this many keep failing, the rest wait."""
 
-# For `_remove_if_copy`: how many leading bytes of an operation id identify the publishing turn, and how many turns are
-# remembered.
+# To detect a message that was stored twice (`_remove_if_copy`): how many leading bytes of its operation id identify the
+# turn that published it, and how many such turns are remembered.
 _TURN_BYTES: Final = 12
 _COPIES_MAX: Final = 4_096
 
@@ -70,15 +70,17 @@ class DurableMessages:
         self.linked: Collection[str] = ()
         self.limits = BacklogLimits(kernel, self.has_host)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
-        # A group's *current* name differs from its stored name after its action was renamed. These map a stored group
-        # to its backlog, a stored group to its current group, and a current group to its backlogs.
+        # Messages stay stored under the action name with which they were published, even if the action is renamed.
+        # `_backlogs` is keyed by that stored group. `_current` maps it to the group with the action's current name, and
+        # `_merged` maps that group to all its backlogs.
         self._backlogs: dict[Group, Backlog] = {}
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
         self._balancers: dict[Group, Balancer] = {}
         self._assigned: dict[EntryKey, Consumer] = {}
         self._copies: dict[tuple[ActorAddress, bytes], Stored] = {}
-        # Groups to wake now, and groups that wait for an earlier message.
+        # `_ready` has the groups that the dispatcher should check now. `_gaps` has the ordered groups whose next
+        # message waits for a missing predecessor.
         self._ready: dict[Group, None] = {}
         self._gaps: dict[Group, None] = {}
         self._gaps_ns = 0
@@ -134,7 +136,8 @@ class DurableMessages:
         for element in added:
             self._order.arrived(block, min(dots_of(elements[element])))
         if added:
-            # This node's earlier run may have had a clock that was ahead, and its positions must not decrease.
+            # New messages must be ordered after these. At startup even positions far in the future count, because they
+            # may be this node's own, from a time when its clock was ahead.
             self._blocks.saw(max(map(head_of, added))[0], wall_ms=None if is_loaded else self._kernel.agreed_ms)
         backlog.changed(block, elements, added)
         self._ready[self._current[group]] = None
@@ -182,7 +185,7 @@ class DurableMessages:
     # --- `Source`
 
     def take_woken(self) -> Iterable[Partition]:
-        """See `Source`."""
+        """Returns the consumer groups that the dispatcher should check. Also applies the age limit when due."""
         now_ns = self._kernel.now_ns
         if self._sweep_ns <= now_ns:
             self._sweep_ns = now_ns + SWEEP_NS
@@ -195,17 +198,17 @@ class DurableMessages:
         return [Partition(CallKind.MESSAGE, group.actor, group.action) for group in ready]
 
     def next_ns(self) -> int | None:
-        """See `Source`."""
+        """Returns when `take_woken` next has work; None if no messages are stored."""
         if self._ready:
             return self._kernel.now_ns
         return self._gaps_ns if self._gaps else self._sweep_ns if self._backlogs else None
 
     def has_tasks(self, partition: Partition) -> bool:
-        """See `Source`."""
+        """Whether any messages are stored for a consumer group, including those in flight."""
         return Group(partition.actor, partition.action) in self._merged
 
     def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
-        """See `Source`."""
+        """Hands out a consumer group's next messages, oldest first, as far as its order and its hosts allow."""
         group = Group(partition.actor, partition.action)
         backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
         # Without the definition this node cannot know whether order is required, and ordered delivery is always safe.
@@ -242,7 +245,8 @@ class DurableMessages:
     def _remove_if_copy(self, group: Group, stored: Stored) -> bool:
         """Removes the second copy of a message that an older node stored under both names of a renamed action.
 
-        Every node keeps the copy with the lower position, so two nodes never remove one copy each.
+        Every node keeps the earlier copy and removes the later one, so two nodes can never remove both between them.
+        Returns True if `stored` was the later copy.
         """
         if len(self._merged[group]) > 1:
             if len(self._copies) >= _COPIES_MAX:
@@ -258,7 +262,10 @@ class DurableMessages:
         return True
 
     def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
-        """See `Source`. A message of a shared group is given its consumer."""
+        """Chooses a host for a message, if its group's hosts share the messages.
+
+        Returns metadata that routes it there.
+        """
         balancer = self._balancers.get(Group(partition.actor, partition.action))
         consumer = None if balancer is None else balancer.assign(now_ns=self._kernel.now_ns)
         if consumer is None:
@@ -267,7 +274,7 @@ class DurableMessages:
         return consumer.metadata
 
     def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
-        """See `Source`."""
+        """Frees the capacity that an attempt used at its host, if the group's hosts share the messages."""
         if (consumer := self._assigned.pop(task.key, None)) is not None:
             group = Group(partition.actor, partition.action)
             has_answered = failure is None or failure.code is ErrorCode.HANDLER_ERROR
@@ -275,14 +282,14 @@ class DurableMessages:
             self._ready[group] = None
 
     def put_back(self, partition: Partition, task: ScheduledCall) -> None:
-        """See `Source`."""
+        """Makes a message that the dispatcher had taken available again, unless it has been removed since."""
         block, name = block_of(task.key)
         if (backlog := self._backlog_of(block)) is not None:
             backlog.release(name)
             self._ready[self._current[backlog.group]] = None
 
     def is_open(self, task: ScheduledCall) -> bool:
-        """See `Source`."""
+        """Whether a message is still stored in its block at this node."""
         assert task.removal is not None
         block, (removal,) = task.removal
         view = self._replica.read(block)

@@ -25,16 +25,18 @@ from crdtmesh.runtime.state.history.reading import events_after, place_before, t
 from crdtmesh.runtime.state.history.recording import BaseSnapshot
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
-# Checks for expired events in each retention period. The interval is clamped to the two bounds below.
+# How often a history is checked for expired events during one retention period. The resulting interval is clamped to
+# the two bounds below.
 CHECKS_PER_RETENTION: Final = 64
 CHECK_MS_MIN: Final = 1_000
 CHECK_MS_MAX: Final = 3_600_000
 
-# The most events that one turn folds into a base snapshot. The actor's other calls wait for about 50 ms.
+# The most expired events that are truncated at once. The host replays them to compute the base snapshot, which blocks
+# the actor's other calls for about 50 ms.
 FOLDED_MAX: Final = 4_096
 
-# Above this tail size an actor runs one turn at a time. The pipelined turns of one actor can add 2 MiB of events. These
-# must fit into the value's 3 MiB, along with the earlier events that a majority has yet to confirm.
+# If the unarchived events in a state exceed this size, the actor's turns are no longer pipelined. Pipelined turns can
+# add 2 MiB of events, which might not fit into the state's value (3 MiB) on top of a large backlog.
 LARGE_TAIL_BYTES: Final = 128 * 1024
 
 
@@ -44,7 +46,7 @@ def check_interval_ms(history_ms: int) -> int:
 
 
 class ArchiveProgress:
-    """Archiving and retention of one history by one activation.
+    """One activation's progress in moving its actor's events from the state to blocks, and in deleting expired events.
 
     Attributes:
         life: the history's generation.
@@ -79,11 +81,13 @@ class ArchiveProgress:
         self.beginning: BaseSnapshot | None = None
         self.confirmed = self.cut = self.begun = self.unfolded = self.check_ns = 0
         self.is_large = self.may_split = False
-        # All data before this sequence number has been removed.
+        # The archived events and snapshots before this sequence number have been removed from their entries.
         self._cleared = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
-        """Returns the tail for the next write of a state, and that write's changes to companion entries.
+        """Prepares the next write of a state: archives confirmed events and applies any pending truncation.
+
+        Returns the events that stay embedded in the state, and the changes to the entries that hold archived events.
 
         Complexity: O(1) for most writes. Archives a part every PART events, and packs a block every BLOCK events.
         """
@@ -118,8 +122,8 @@ class ArchiveProgress:
         """
         begin, before_ms, place = tail_in(replica, state).begin, now_ms - history_ms, 0
         last = place_before(replica, state, before_ms)
-        # The search assumes ascending timestamps. One event with a wrong, early timestamp must not expire the recent
-        # events before it, so each event is checked.
+        # The binary search above assumes ascending timestamps. If one event has a timestamp that is far too early, the
+        # search would also expire the recent events before it, so each event is checked again.
         for number, event in events_after(replica, state, begin, most=min(last - begin, FOLDED_MAX)).events:
             if before_ms <= event.at_ms <= now_ms + history_ms:
                 last = place
@@ -137,7 +141,7 @@ class ArchiveProgress:
 
 
 class UnconfirmedEvents(NamedTuple):
-    """The range of events that one write contains. It is recorded as confirmed once a majority has the write.
+    """The history events that one write of a state contains. They may be archived once a majority has that write.
 
     Attributes:
         progress: the progress of the activation that wrote.

@@ -35,26 +35,30 @@ BLOCK: Final = 256
 
 PARTS: Final = BLOCK // PART
 
-# Entries that one write removes. The limit keeps the replication event small; later writes remove the rest.
+# The most entries of expired events that one write removes. The limit keeps the replication event small; later writes
+# remove the rest.
 CLEARED_MAX: Final = 32
 
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
 """Separates the key of a state from the name of a companion entry that holds its events."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
-"""Marks the key of a part that has an entry of its own."""
+"""Occurs in the key of an entry that holds a single part (16 events), because its block was too large for one entry."""
 
-# The compressed size up to which parts share an entry. A write has 4 MiB, of which the state's value may take three.
+# The parts of a block share one entry up to this compressed size; beyond it, each part gets its own entry. The entry is
+# written together with the state, which may take 3 of the 4 MiB that a write allows.
 SHARED_BYTES_MAX: Final = 384 * 1024
 
 OPEN_TYPE: Final = "LWWMap"
 BLOCK_TYPE: Final = "FWWRegister"
 
-# The limit on the decompressed size of a block. Events are already bounded by the size of the value that embeds them.
+# The limit on the decompressed size of a block, as a guard against corrupt data. The size of real events is already
+# bounded, because they were once embedded in a state.
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-# The first byte of zlib data. No encoded event starts with it, because its timestamp would be 0.12 s after 1970.
+# The first byte of zlib data, which distinguishes compressed parts from the uncompressed parts of earlier releases. An
+# uncompressed part starts with a timestamp, and this byte would mean 0.12 s after 1970.
 _COMPRESSED: Final = b"x"
 
 # The preset zlib dictionary. Parts are small, and would be a seventh larger without it. It is part of the stored
@@ -63,28 +67,31 @@ _WORDS: Final = b'localtype.googleapis.com/spawn.JSONType{"": "","":""}\xcf\x00\
 
 
 def open_key(state: EntryKey, life: int) -> EntryKey:
-    """Returns the entry that holds the parts of the open block."""
+    """Returns the key of the entry that collects a history's archived events until they fill a block."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}", OPEN_TYPE)
 
 
 def block_key(state: EntryKey, life: int, number: int) -> EntryKey:
-    """Returns the entry of a full block. Blocks are numbered from 0."""
+    """Returns the key of the entry that holds a full block of a history's events. Blocks are numbered from 0."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}.{number:x}", BLOCK_TYPE)
 
 
 def part_key(state: EntryKey, life: int, number: int) -> EntryKey:
-    """Returns the entry of a part whose block is too large for one entry."""
+    """Returns the key of the entry for one part (`PART` events) of a block that is too large for a single entry."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}{PART_MARK}{number:x}", BLOCK_TYPE)
 
 
 def entries_of_block(replica: Replica, state: EntryKey, life: int, number: int) -> list[EntryKey]:
-    """Returns the entries that store a block or its separate parts. The open block's entry is not included."""
+    """Returns the keys of the existing entries of a block of events: the full block, or its separately stored parts.
+
+    The entry that collects the parts of the unfinished block (`open_key`) is not included.
+    """
     parts = [part_key(state, life, part) for part in range(number * PARTS, (number + 1) * PARTS)]
     return [key for key in (block_key(state, life, number), *parts) if replica.peek(key) is not None]
 
 
 def beginnings_key(state: EntryKey, life: int) -> EntryKey:
-    """Returns the entry that holds the base snapshots of a history."""
+    """Returns the key of the entry with a history's base snapshots: the actor's state at each truncation point."""
     return EntryKey(state.system, f"{state.key}{EVENTS_MARK}{life:x}@", OPEN_TYPE)
 
 
@@ -118,7 +125,7 @@ def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
 
 
 def open_parts(entry: EntryView | None) -> dict[int, bytes]:
-    """The parts of the open block, by number."""
+    """Returns the encoded events of the block that is not full yet, by part number."""
     return {number: part_of(kept) for number, kept in numbered(entry).items()}
 
 
@@ -143,10 +150,10 @@ def part_of(kept: object) -> bytes:
 def keeping(
     state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]], *, may_split: bool = True
 ) -> list[Part]:
-    """Returns the changes that archive parts.
+    """Returns the changes that archive `parts`, which are numbered groups of `PART` consecutive events.
 
-    Parts wait in the open block until their block is complete on this node. If they outgrow SHARED_BYTES_MAX, they get
-    entries of their own instead.
+    Parts are collected in one entry, the *open block*, until this node has all parts of their block. They are then
+    packed into the block's entry. If they outgrow SHARED_BYTES_MAX, each part gets an entry of its own instead.
 
     Args:
         entry: the open block.
@@ -163,7 +170,8 @@ def keeping(
             events = b"".join([part_of(waiting.pop(number)) for number in numbers])
             own.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
     if may_split and sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
-        # The open block of an earlier version may hold 4 MiB. It is emptied over several writes.
+        # An earlier release may have left up to 4 MiB of parts in this entry, more than one write can copy. The old
+        # parts are therefore moved out over several writes.
         copied_bytes = 0
         for number in sorted(waiting):
             if number in new or copied_bytes < SHARED_BYTES_MAX:
@@ -189,7 +197,8 @@ def clearing(replica: Replica, state: EntryKey, life: int, begin: int) -> list[P
 def truncated_entries(replica: Replica, state: EntryKey, life: int, begin: int) -> list[EntryKey]:
     """Returns the remaining entries of the blocks before a truncation point, oldest first.
 
-    They must be removed in this order, because the search goes backward and ends at the first missing block.
+    Remove them in this order. This function searches backward and stops at the first missing block, so it would never
+    find older blocks behind a hole.
     """
     found: list[EntryKey] = []
     for number in range(begin // BLOCK - 1, -1, -1):

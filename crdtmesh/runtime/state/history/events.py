@@ -7,7 +7,10 @@ from crdtmesh.crdts.core.scalars import Scalar, pack_flat, unpack_scalars
 from crdtmesh.crdts.errors import CodecError
 
 METADATA_SEPARATOR: Final = "\0"
-"""In `Event.caller`, separates the caller's name from the call's metadata (JSON), which sourceable actors store."""
+"""In `Event.caller`, separates the caller's name from the call's metadata (JSON).
+
+Only Spawn's sourceable actors, whose events record the state after each turn, store the metadata.
+"""
 
 
 class Event(NamedTuple):

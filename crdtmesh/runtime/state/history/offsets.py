@@ -31,29 +31,36 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""The number of embedded offsets (2 kB) above which the oldest are moved to companion entries."""
+"""How many offsets a projection embeds in its state (2 kB). Beyond this, the oldest move to entries of their own."""
 
 MOVED_AT_ONCE: Final = 32
-"""The most offsets that one write copies to companion entries.
+"""The most offsets that one write copies from a projection's state to entries of their own.
 
-If a copy is still unconfirmed after this many further offset updates, it is written again.
+If a majority has still not confirmed the copies after this many further events, they are written again.
 """
 
 SOURCE_BYTES: Final = 12
-"""The size of the hash that identifies a source."""
+"""The size of the hash that identifies a pair of a projection's handler and an actor whose events it consumes."""
 
 PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
-"""Separates the key of a projection's state from the name of a moved offset."""
+"""In the key of an offset that has its own entry, separates the key of the projection's state from the rest."""
 
 PLACE_TYPE: Final = "MaxRegister"
 
 _ID_PREFIX: Final = "\x1fevent"
 
 _HEAD: Final = Struct(">QQ")
-"""The generation of the offsets, and the number of the last note that was dropped from the value (0 for none)."""
+"""The header of a projection's embedded offsets.
+
+It has two fields: the generation, which changes if the projection's state is deleted, and the update number of the last
+offset that was moved out of the state (0 for none).
+"""
 
 _NOTE: Final = Struct(f">{SOURCE_BYTES}sQQQ")
-"""An embedded offset: source, source's generation, offset, and note number. Notes are sorted by number."""
+"""One embedded offset, or *note*: the source's hash, the generation of its history, the offset, and a note number.
+
+Each update of an offset gets the next note number, and notes are stored in that order.
+"""
 
 
 class EventDelivery(NamedTuple):
@@ -111,7 +118,7 @@ def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, li
 
 
 def beside(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
-    """Returns the companion entry of a source's moved offset."""
+    """Returns the key of the entry that holds a projection's offset for one source, once it is no longer embedded."""
     own, _ = _HEAD.unpack_from(places)
     return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
 
@@ -149,7 +156,7 @@ def noting(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:
 
 
 def _find(places: bytes, source: bytes) -> int:
-    """Returns the byte position of a source's note, or 0 if it has none."""
+    """Returns the byte position of a source's record in the embedded offsets, or 0 if it has none."""
     at = places.find(source, _HEAD.size)
     while at > 0 and (at - _HEAD.size) % _NOTE.size:
         at = places.find(source, at + 1)
@@ -157,7 +164,9 @@ def _find(places: bytes, source: bytes) -> int:
 
 
 class OffsetProgress:
-    """One activation's progress in moving offsets to companion entries, measured in note numbers.
+    """One activation's progress in moving a projection's offsets from its state to entries of their own.
+
+    An embedded offset is called a *note*. Notes are numbered in the order of their latest update.
 
     Attributes:
         confirmed: notes up to this number are in a value that a majority has confirmed.
@@ -172,7 +181,10 @@ class OffsetProgress:
         self.latest = UnconfirmedOffsets(self, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
-        """Returns the offsets to embed in the next write of a state, and that write's changes to companion entries."""
+        """Prepares the next write of a projection's state, moving out the oldest offsets if too many are embedded.
+
+        Returns the offsets that stay embedded, and the changes that copy offsets to entries of their own.
+        """
         (last,) = [number for *_, number in _NOTE.iter_unpack(places[-_NOTE.size :])]
         parts: list[Part] = []
         copied = 0
@@ -194,7 +206,7 @@ class OffsetProgress:
         return _HEAD.pack(life, left_out) + places[at:]
 
     def _oldest(self, places: bytes) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yields the oldest confirmed notes, which are the next to be moved."""
+        """Yields the embedded offsets to move out next: the least recently updated of those that a majority has."""
         for at in range(_HEAD.size, len(places) - INSIDE_MAX // 2 * _NOTE.size, _NOTE.size)[:MOVED_AT_ONCE]:
             note = _NOTE.unpack_from(places, at)
             if note[3] > self.confirmed:
@@ -203,7 +215,7 @@ class OffsetProgress:
 
 
 class UnconfirmedOffsets(NamedTuple):
-    """The offsets that one write embeds and copies. They are recorded as confirmed once a majority has the write.
+    """The projection offsets that one write embeds or copies. They count as confirmed once a majority has the write.
 
     Attributes:
         progress: the progress of the activation that wrote.

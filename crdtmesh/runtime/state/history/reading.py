@@ -56,7 +56,7 @@ class EventsLost(NamedTuple):
 
 
 class Page(NamedTuple):
-    """Consecutive events of an actor.
+    """One page of an actor's history: consecutive events, and the bounds of the whole history.
 
     Attributes:
         events: (sequence number, event) pairs.
@@ -76,7 +76,7 @@ class Page(NamedTuple):
 
 
 def tail_in(replica: Replica, state: EntryKey) -> Tail:
-    """Returns the history tail that is embedded in a state, or NO_EVENTS if there is none."""
+    """Returns an actor's latest events, which are embedded in its state; NO_EVENTS if it has no history."""
     entry = replica.written(state)
     store: RegisterStore | None = None if entry is None else entry.store
     return NO_EVENTS if store is None else opaque.lineage_in(store).events
@@ -106,7 +106,7 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
 
 
 def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, bytes] | None:
-    """Returns the base snapshot at a page's truncation point as (type URL, bytes), or None if there is none."""
+    """Returns the actor's state before its oldest remaining event, as (type URL, bytes); None if none is stored."""
     match numbered(replica.read(beginnings_key(state, page.life))).get(page.begin):
         case (str(type_url), bytes(data)):
             return type_url, data
@@ -114,7 +114,7 @@ def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, by
 
 
 def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
-    """Returns all existing companion entries of an actor's history."""
+    """Returns the keys of all entries that hold an actor's archived events and base snapshots."""
     tail = tail_in(replica, state)
     keys = truncated_entries(replica, state, tail.life, tail.begin)
     for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1):
@@ -171,6 +171,7 @@ def _behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int
         events = decoded(part_of(parts.get(number) if own is None else own.value()))
         if not events:
             break
-        # A part that was truncated before it was archived holds only its last events, so count from its end.
+        # A part may lack its first events, if the history was truncated before the part was archived. Its end is always
+        # aligned, so the position is counted from there.
         found += events if found else events[place - (number + 1) * PART + len(events) :]
     return found

@@ -14,13 +14,16 @@ from crdtmesh.runtime.state.history.tail import Tail
 from crdtmesh.runtime.state.state_lineage import Lineage
 
 EVENTS_MAX: Final = 1_024
-"""The most events that one turn may emit. The limit is the same as for side effects."""
+"""The most history events that one turn may emit. A turn's side effects have the same limit."""
 
 UPDATED: Final = "crdtmesh.update"
 """The action name of an event for a change that bypassed the actor's handlers, such as `State.Update`."""
 
 EVENT_BYTES_MAX: Final = 32 * 1024
-"""The largest payload of an event. Each write of the state embeds the latest events, about 80 in the worst case."""
+"""The largest payload of a history event.
+
+It must be small, because every write of the state repeats the unarchived events, about 80 in the worst case.
+"""
 
 UPGRADE_NEEDED: Final = (
     "keeps a history, which older nodes would lose: update those that crdtmesh status names; nothing was changed"

@@ -27,14 +27,15 @@ from crdtmesh.replication.update import Part
 
 ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"
 
-# Rows that one write moves. With the moved offsets they stay below COMPANIONS_PER_EVENT_MAX, so the write is atomic.
+# The most rows that one write moves from the state to entries of their own. Together with the offsets that it moves,
+# they stay below COMPANIONS_PER_EVENT_MAX, so the write remains one atomic replication event.
 MOVED_MAX: Final = 16
 
 _ID_BYTES: Final = 16
 
 
 class ViewTable(NamedTuple):
-    """What a contract declares about a projection's table.
+    """The table behind a projection's SQL views, as the actor's protobuf contract declares it.
 
     Attributes:
         views: the names of the actions that are answered from the table.
@@ -48,7 +49,7 @@ class ViewTable(NamedTuple):
 
 
 class Row(NamedTuple):
-    """One row. `serial` and `created_ms` are those of its first version."""
+    """A row of a projection's view table. `serial` and `created_ms` are the revision and time of its first version."""
 
     id: str
     revision: int
@@ -81,13 +82,14 @@ class RowLog(NamedTuple):
 
     def to_plain(self) -> PlainValue:
         """Returns the stored form."""
-        # Each write repeats all pending rows, so they are packed by one call of the C encoder.
+        # Every write of the state encodes all pending rows again, so speed matters: they are flattened and packed with
+        # a single call into C.
         packed = pack_flat([field for row in self.pending for field in row])
         return [self.epoch, self.key_field, self.revision, self.is_partial, packed]
 
 
 def row_log_of(kept: Any) -> RowLog | None:
-    """Parses the stored form. Returns None for anything else."""
+    """Parses the result of `RowLog.to_plain`. Returns None if the value is malformed."""
     match kept:
         case [int(epoch), str(key_field), int(revision), bool(is_partial), bytes(packed)]:
             try:
@@ -108,12 +110,12 @@ def _row_of(kept: Any) -> Row | None:
 
 
 def row_prefix(state: EntryKey, epoch: int) -> str:
-    """Returns the common beginning of the keys of an epoch's rows."""
+    """Returns the key prefix of all rows of a projection's table. `epoch` changes when its state is deleted."""
     return f"{state.key}{ROWS_MARK}{epoch:x}."
 
 
 def row_key(state: EntryKey, epoch: int, row_id: str) -> EntryKey:
-    """Returns the companion entry of a row."""
+    """Returns the key of the entry that holds a row after it has been moved out of the projection's state."""
     return EntryKey(state.system, f"{row_prefix(state, epoch)}{row_id}", REGISTER_TYPE)
 
 
@@ -151,7 +153,7 @@ def upserted(
 
 
 class RowProgress:
-    """One activation's progress in moving rows to companion entries.
+    """One activation's progress in moving view rows from a projection's state to entries of their own.
 
     Attributes:
         confirmed: rows up to this revision are in a value that a majority has confirmed.
@@ -166,20 +168,24 @@ class RowProgress:
         self.latest = UnconfirmedRows(self, 0)
 
     def step(self, replica: Replica, state: EntryKey, log: RowLog) -> tuple[RowLog, list[Part]]:
-        """Returns the log for the next write of the state, and that write's changes to companion entries."""
+        """Prepares the next write of a projection's state, moving out the rows that a majority has confirmed.
+
+        Returns the rows that stay embedded, and the changes that store the moved rows.
+        """
         self.latest = UnconfirmedRows(self, log.revision)
         moved = [row for row in log.pending[:MOVED_MAX] if row.revision <= self.confirmed]
         parts: list[Part] = []
         for row in moved:
             key = row_key(state, log.epoch, row.id)
-            # A preempted activation must not overwrite a later version that it has already received.
+            # If another node has taken over the projection, its newer version of the row may already be here. Do not
+            # overwrite that version.
             if (old := _moved_row(replica, key)) is None or old.revision < row.revision:
                 parts.append((key, [Operation("set", (list(row),))]))
         return log._replace(pending=log.pending[len(moved) :]), parts
 
 
 class UnconfirmedRows(NamedTuple):
-    """The latest row revision in one write. It is recorded as confirmed once a majority has the write."""
+    """The view rows that one write contains, up to `revision`. They may be moved out once a majority has the write."""
 
     progress: RowProgress
     revision: int

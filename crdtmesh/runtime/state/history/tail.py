@@ -13,10 +13,10 @@ from typing import Final, NamedTuple
 from crdtmesh.runtime.state.history.events import Event, decoded
 
 PART: Final = 16
-"""The number of events in a part.
+"""The number of events in a *part*, the unit in which events move from an actor's state to the archive.
 
-Each write of the state repeats the unarchived events: on average half a part, plus those awaiting confirmation. Parts
-of 4 would need more writes of companion entries, and parts of 64 added 2 kB to each write.
+Every write of the state repeats the unarchived events: on average half a part, plus those that await confirmation.
+Smaller parts would need more archive writes, and parts of 64 events added 2 kB to each write of the state.
 """
 
 _HEAD: Final = Struct(">QQQ")
@@ -24,7 +24,7 @@ _LENGTH: Final = Struct(">I")
 
 
 class Tail(NamedTuple):
-    """The end of an actor's history, as it is embedded in a value.
+    """An actor's latest events, which are embedded in its state until they are archived in parts of `PART` events.
 
     Attributes:
         life: the history's generation. It increases if the actor is deleted and recreated.
@@ -64,13 +64,13 @@ class Tail(NamedTuple):
         return Tail(life, begin, last, parts, latest)
 
     def full_parts(self, up_to: int) -> list[tuple[int, bytes]]:
-        """Returns the full parts up to a sequence number, as (part number from 0, encoded events)."""
+        """Returns each full group of `PART` events up to a sequence number, as (part number from 0, encoded events)."""
         first = (self.first - 1) // PART
         count = min(up_to, self.last) // PART - first
         return list(enumerate(self.parts[:count], first)) if count > 0 else []
 
     def without(self, up_to: int) -> "Tail":
-        """Returns the tail without the full parts up to a sequence number."""
+        """Returns the tail without the parts that `full_parts` returns for `up_to`, for use after archiving them."""
         count = len(self.full_parts(up_to))
         return self._replace(parts=self.parts[count:]) if count else self
 
