@@ -153,6 +153,11 @@ class JobAgreement:
 
     # --- rounds
 
+    @property
+    def is_ballot_wanted(self) -> bool:
+        """Whether `start_rounds` may have work."""
+        return bool(self._queued)
+
     def is_in_flight(self, job: str) -> bool:
         """Whether a round for a job awaits the voters. When it ends, the job is reviewed again."""
         return job in self._latest

@@ -113,6 +113,11 @@ class Attempts:
         """Whether a host of this node is running a job."""
         return job in self._by_job
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether an attempt is running, still occupies a slot, or has a reply to collect."""
+        return bool(self._by_job or self._stopping) or self._caller.out is not None
+
     def hosts_with_suspect(self) -> list[HostId]:
         """Returns the hosts that are running a job that is suspected of crashing hosts."""
         return list(self._suspects.values())

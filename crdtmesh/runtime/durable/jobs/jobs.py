@@ -345,6 +345,8 @@ class Jobs:
 
     def settle(self) -> None:
         """Does the work of this loop iteration: collects ended attempts, starts rounds, and fills free slots."""
+        if not (self._woken or self._attempts.is_busy or self._agreement.is_ballot_wanted):
+            return
         self._attempts.collect()
         if self._kernel.replica.is_read_only:
             self._attempts.interrupt(None)
