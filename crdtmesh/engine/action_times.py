@@ -15,8 +15,8 @@ from crdtmesh.runtime.messages import TurnColumns
 # How long measuring continues after the last reading.
 MEASURE_FOR_S: Final = 15.0
 
-# Distinct actions that are measured; further actions are ignored. Instances are counted under their template, so this
-# limits only the actions in the user's code.
+# Limit on the distinct actions that are measured; further actions are ignored. All actors of one template share their
+# totals, so the number depends on the user's code and not on the number of actors.
 ACTIONS_MAX: Final = 1_024
 
 # Turns in flight that are tracked, at about 200 bytes each. Further turns are not measured.

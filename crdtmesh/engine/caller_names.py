@@ -1,4 +1,7 @@
-"""Names of callers, used to show who changed an entry. They are stored apart from calls, as few callers have a name."""
+"""Records the names of authenticated callers, so that an entry's change history can show who made a change.
+
+The names are kept here instead of in each call, because few callers have a name.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,8 @@ from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 
-# Names that are kept, at about 200 bytes each; the oldest is dropped first. A client without its own connection uses
-# one entry for each call.
+# Limit on the names that are kept, at about 200 bytes each; the oldest is dropped first. A client with its own
+# connection needs one name. Other clients need one for each call.
 NAMES_MAX: Final = 10_000
 
 

@@ -24,7 +24,7 @@ class CommitTickets:
         self._waiting: dict[Hashable, asyncio.Future[Answer]] = {}
 
     def new(self) -> Ticket:
-        """A fresh ticket."""
+        """Returns a new ticket, which `wait` can wait for."""
         self._last += 1
         ticket = ("engine", self._last)
         self._waiting[ticket] = self._loop.create_future()

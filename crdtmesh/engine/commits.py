@@ -32,8 +32,8 @@ class Commits:
         """The store's completion callback, called on the store's thread. An error always wakes the loop."""
         if error is None:
             self._counters.commits += 1
-            # Write `_on_disk`, then read the flag. `await_them` does the reverse, so at least one of the two threads
-            # sees the other's write.
+            # Write `_on_disk` before reading `_is_awaited`. The loop's thread does the reverse in `set_awaited`, so at
+            # least one thread sees the other's write, and no wake-up is lost.
             self._on_disk = seq
             if not self._is_awaited:
                 return
@@ -56,6 +56,10 @@ class Commits:
         return on_disk
 
     def await_them(self, *, is_awaited: bool) -> bool:
-        """Sets whether commits must wake the loop. Returns True if they must and an unreported commit is on disk."""
+        """Sets whether a finished commit must wake the loop.
+
+        Returns True if it must and a commit has already finished unreported. The caller then has to wake the engine
+        itself.
+        """
         self._is_awaited = is_awaited
         return is_awaited and self._on_disk > self._reported

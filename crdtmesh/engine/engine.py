@@ -131,7 +131,9 @@ class Engine:
         self.client_rejected = self._reports.client_rejected
 
     def woken(self) -> Runtime:
-        """Schedules a pass and returns the runtime, updated with the current time and the replica's events.
+        """Returns the runtime, ready for a command, and schedules the engine to process that command's outputs.
+
+        The runtime first gets the current time and the replica's pending events.
 
             engine.woken().invoke(caller, calls)
 
@@ -146,7 +148,10 @@ class Engine:
         return runtime
 
     def agreed_ms(self) -> int:
-        """Returns the voters' median wall clock. Delays count from it, because calls become due by it."""
+        """Returns the median of the voters' wall clocks, in Unix milliseconds.
+
+        A call's delay must be added to this time, because this clock also decides when the call is due.
+        """
         return self.replica.lease.clock.median_ms(self._clock_ns(), self._wall_ms())
 
     # --- callers and hosts
@@ -295,7 +300,7 @@ class Engine:
         await self._tickets.wait(ticket)
 
     async def flushed(self) -> None:
-        """Waits until a pass has processed all inputs given so far."""
+        """Waits until the engine has processed all inputs given so far and has sent their outputs."""
         future = self._loop.create_future()
         self._flushed.append(future)
         self.wake()
@@ -359,7 +364,10 @@ class Engine:
             self._failed()
 
     def _failed(self) -> None:
-        """Stops the engine after an exception, because cores that were interrupted could acknowledge lost writes."""
+        """Stops the engine after an unexpected exception.
+
+        A core that was interrupted halfway may be inconsistent, and could then acknowledge writes that are lost.
+        """
         self.close()
         logs.event(_LOG, logging.CRITICAL, "engine.failed", exc_info=True)
         self.hooks.failed()
@@ -375,8 +383,8 @@ class Engine:
         now_ns, wall_ms = self._clock_ns(), self._wall_ms()
         replica, runtime = self.replica, self.runtime
         replica.tick(now_ns=now_ns, wall_ms=wall_ms)
-        # This precedes the runtime's deadlines, so that a caller whose level timed out learns how many voters
-        # responded.
+        # Deliver the replica's events before the runtime checks its deadlines. If a quorum timed out, the caller then
+        # gets the replica's error, which says how many voters responded, instead of a bare timeout.
         self._replica_events()
         runtime.tick(now_ns=now_ns, wall_ms=wall_ms)
         runtime.seal()
@@ -405,8 +413,8 @@ class Engine:
         if self.commits.await_them(is_awaited=replica.awaits_disk) or replica.has_news:
             self.wake()  # the runtime may have used the replica after its outputs were taken
         if persist is not None:
-            # Done last: the store's thread cannot run until this thread releases the GIL, and contending for it would
-            # slow both.
+            # Start the write last. The store's thread needs the GIL, so starting it earlier would only make both
+            # threads contend for it.
             self._write(persist.seq, persist.records)
 
     def _to_peer(self, message: ToPeer) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 
 class DeadlineTimer:
-    """An asyncio timer that is rescheduled only if its deadline changes, which it does not in most engine passes."""
+    """An asyncio timer that is rescheduled only if its deadline changes. Most calls of `arm` repeat the deadline."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, action: Callable[[], None]) -> None:
         self._loop: Final = loop

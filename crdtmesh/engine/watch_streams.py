@@ -1,4 +1,4 @@
-"""Asyncio streams for a node's watches. They connect the `Watches` core to the engine and the edge."""
+"""Asyncio streams for a node's watches. They connect the `Watches` core to the engine and to the endpoints."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class WatchStream:
         """Suppresses the event for a version that the reader wrote itself.
 
         The watch must cover a single entry that the reader has already received. For a Yjs document, the reader's next
-        event includes the skipped change.
+        event still includes the suppressed change.
         """
         self._watch.own.add(version)
 
@@ -153,20 +153,20 @@ class WatchStreams:
             self._wake()
 
     def closed(self, stream: WatchStream, watch: Watch) -> None:
-        """Parks a watch whose reader has gone, unless another reader has already resumed it."""
+        """Suspends a watch whose reader has disconnected, unless another reader has already resumed it."""
         if self._streams.get(watch.number) is stream:
             del self._streams[watch.number]
             self.watches.park(watch, now_ns=self._clock_ns())
             self._wake()
 
     def changed(self, key: EntryKey, *, version: int = 0, is_expired: bool = False, is_local: bool = True) -> None:
-        """An entry has changed in memory, or has expired; see `Watches.changed`."""
+        """Notifies the watches that an entry has changed in memory or has expired; see `Watches.changed`."""
         if len(self.watches):
             now_ns = self._clock_ns()
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
     def work(self, now_ns: int) -> None:
-        """Collects the changes that are due. Readers see them once they have passed the commit barrier."""
+        """Builds the batches of changes that are due. Readers get a batch once the states in it are on disk."""
         for ticket in self.watches.tick(now_ns=now_ns):
             self._barrier(ticket)
 
@@ -178,7 +178,7 @@ class WatchStreams:
                 stream.wake()
 
     def close(self) -> None:
-        """Ends all readers: the node is shutting down."""
+        """Ends all streams, because the node is shutting down."""
         self._is_closed = True
         for stream in [*self._streams.values()]:
             stream.end(WatchEnded("draining", "the node is shutting down"))

@@ -52,13 +52,16 @@ class EventWriter:
         self._expiry: Final = expiry
         self._frames: Final = FrameEncoder()
         self._recent: Final[dict[str, RecentFrames]] = {}
-        # Local events that are applied but not yet encoded, by system and shard. Emptied when the group is closed.
+        # Local events that are applied but not yet encoded, by system and shard. Emptied when the open commit group is
+        # closed.
         self._unsent: dict[str, dict[int, list[Event]]] = {}
         self._durability: Final = Durability(options.durability_rules)
         self._postponed_bytes = 0
-        # True if the next flush must also write the postponed records, which nothing is waiting for.
+        # True if the next flush must also write the postponed records, which normally wait for a timer or a later
+        # commit.
         self._is_settling = False
-        # Log rows in the open commit group. A checkpoint truncates the log at the start of a group.
+        # Number and weight of the log rows in the open commit group. A checkpoint that starts while this group is
+        # closed must not delete these rows, so it needs to know how many there are.
         self._log_rows = self._log_bytes = 0
 
     # --- local events
@@ -95,7 +98,10 @@ class EventWriter:
         self._expect(shard.system, event)
 
     def _expect(self, system: str, event: Event) -> None:
-        """Schedules an event's write. If its durability is `sync`, later tickets and messages wait for the write."""
+        """Schedules the disk write of an event, according to the durability rule of its keys.
+
+        With `sync`, all later replies and messages wait for the write. Otherwise the write is postponed.
+        """
         interval_ms = self._durability.of(system, (event,))
         if interval_ms == SYNC_MS:
             self._kernel.barrier.expect()
@@ -110,10 +116,11 @@ class EventWriter:
         self._logged(message, events)
 
     def log_push(self, message: bytes, system: str, events: Sequence[Event]) -> None:
-        """Logs a peer's push, but delays the write until something waits for it or its durability interval ends.
+        """Adds a peer's push to the log without forcing a disk write.
 
-        The sender already has the push on disk, so it can share a commit with later pushes. Otherwise a node that
-        receives a steady stream of updates would spend a third of its time on commits that nothing waits for.
+        The push is written when a reply or message depends on it, or when a timer fires. The delay is safe because the
+        sender logs the events too. Without it, a node that receives a steady stream of updates would spend a third of
+        its time on commits that nothing waits for.
         """
         interval_ms = self._durability.of(system, events)
         if interval_ms == SYNC_MS and self.relay.is_on:  # events are forwarded only once they are on disk
@@ -143,7 +150,7 @@ class EventWriter:
             kernel.timers.arm_by((Timer.WRITE, None), kernel.turn_ns + interval_ms * _MILLISECOND_NS)
 
     def settle(self) -> None:
-        """Makes the next flush write all postponed records."""
+        """Makes the next flush write all records whose disk write was postponed."""
         self._is_settling = True
         self._kernel.due.add(FlushStep.EVENT_WRITER)
 
@@ -156,7 +163,10 @@ class EventWriter:
     # --- reporting changes
 
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
-        """Emits `Changed` for each entry, and divides the message's size equally among their size estimates."""
+        """Emits `Changed` for each entry that a message changed.
+
+        Also adds an equal share of the message's size (`size_bytes`) to each entry's size estimate.
+        """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
             self._expiry.noted(entry)
@@ -183,7 +193,7 @@ class EventWriter:
     # --- flushing
 
     def flush(self) -> None:
-        """Closes the open commit group if it is due or something waits for it.
+        """Closes the open commit group, so that it is written, if its write is due or a reply or message waits for it.
 
         Also forwards the batch for the push tree, if the batch is due.
         """
@@ -228,7 +238,10 @@ class EventWriter:
         self._keep_bound()
 
     def _keep_bound(self) -> None:
-        """Stores the hybrid clock's upper bound in the same commit group as the events whose stamps it covers."""
+        """Stores a new upper bound for the hybrid clock if needed, in the commit group of the events just encoded.
+
+        After a restart the clock starts at the stored bound, so it never issues an earlier stamp again.
+        """
         bound_ms = self._kernel.systems.clock.renew_bound(now_ms=self._kernel.wall_ms)
         if bound_ms is not None:
             self._kernel.barrier.postpone(clock_record(bound_ms))

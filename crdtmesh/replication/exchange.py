@@ -92,7 +92,10 @@ class Exchange:
     # --- peer messages, by kind
 
     def on_digest(self, source: str, packed: Sequence[PackedDigest]) -> None:
-        """Handles a DIGEST: responds with this node's applied set (vector) for each shard that differs."""
+        """Handles a DIGEST, which has hashes of the peer's applied sets (the events that it has applied, per shard).
+
+        Responds with this node's applied set for each shard whose hash differs.
+        """
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():
             held = self._systems.get(system)
@@ -145,7 +148,8 @@ class Exchange:
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
         """Handles a VECTORS message, which lists the peer's applied set for each shard that differs."""
-        self._systems.require_slot(system.name)  # first, because `expand` caches the vectors
+        # must come first, so that `expand` caches nothing for a system that is refused
+        self._systems.require_slot(system.name)
         expanded = self._repairer.expand(source, system.name, vectors)
         if expanded is None:
             self._kernel.reject(source, "stale_vectors", "the changes are based on vectors that are not cached here")
@@ -188,7 +192,11 @@ class Exchange:
         self._transfer.advance()
 
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
-        """Sends a peer the events that it lacks, and records its applied sets. See `_is_skipped` for exceptions."""
+        """Compares the applied sets that a peer reported with the local ones, and sends the peer the events it lacks.
+
+        Uses a shard transfer if these events were trimmed from the index, and otherwise a repair. Ignores the shards
+        that `_is_skipped` names.
+        """
         outgoing = self._transfer.outgoing
         vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]
         reachable: list[tuple[Shard, CausalContext]] = []

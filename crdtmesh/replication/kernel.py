@@ -1,8 +1,9 @@
 """Kernel of a replica: the time, the timers and the output queues that all components share.
 
-Each component receives the kernel, and the other components that it calls, in its constructor. Calls in the opposite
-direction use dispatch tables: for timers (`Replica`), messages (`Receiver`), tickets (`takers`) and the work before a
-commit group is closed (`due`). This avoids having to wire components together after their construction.
+Each component receives the kernel, and the other components that it calls, in its constructor. If an earlier component
+must call a later one, it goes through a dispatch table: for timers (`Replica`), messages (`Receiver`), tickets
+(`ticket_handlers`) and the work before a commit group is closed (`due`). The constructors therefore have no circular
+dependencies.
 """
 
 from collections.abc import Callable, Hashable
@@ -39,7 +40,7 @@ from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, NEVER_NS, FlushStep,
 _MILLISECOND_NS: Final = 1_000_000
 
 Answer = Committed | CommitFailed | LevelTimeout | ReadAt
-"""The result of a wait, with the ticket that identifies the wait."""
+"""The result of waiting for the disk or for a quorum. Each result carries the ticket of the caller that waited."""
 
 
 class Kernel:
@@ -131,7 +132,10 @@ class Kernel:
             self.look_again()
 
     def look_again(self) -> None:
-        """Schedules all components that depend on the voter lists. Called when an entry of `_mesh` changes."""
+        """Makes the next flush run all components that depend on the voter lists.
+
+        Called when an entry of the internal system `_mesh`, which holds these lists, changes.
+        """
         self.due.update(BY_VOTER_LISTS)
 
     # --- checking peers' clocks and our replica id
@@ -180,14 +184,17 @@ class Kernel:
             taker(answer.ticket, None if isinstance(answer, Committed) else type(answer).__name__)
 
     def answer_settled(self, read: ReadAt) -> None:
-        """Delivers the result of a local read once the state that it saw is on disk."""
+        """Delivers the result of a local read once the state that the read saw is on disk."""
         if self.is_settled:
             self.answer(read)
         else:
             self.wait(OwnCopy(0, read))
 
     def wait(self, ticket: Hashable | None) -> None:
-        """Completes a ticket once all events that are visible now are on disk, which may be immediately."""
+        """Reports success for a ticket (a caller's handle) once all events applied so far are on disk.
+
+        That may be immediately. If the disk has failed, the ticket fails instead.
+        """
         if ticket is None:
             return
         if self.is_tainted:
@@ -239,8 +246,7 @@ class Kernel:
         """Releases the tickets and messages that waited for the commit groups up to `seq`, which are now on disk.
 
         Returns:
-            True if there are outputs for the driver. There are usually none after a peer's push, because no ticket
-            waits for it.
+            True if the driver now has outputs to take. A group that held only peers' pushes usually releases none.
         """
         for group in self.barrier.persisted(seq):
             for peer, message in group.sends:

@@ -37,9 +37,9 @@ HEADER_BYTES_MAX: Final = 3 + SYSTEM_BYTES_MAX
 # The sender chooses session numbers. 32 bits are enough to distinguish the sessions of one peer that can be in flight.
 SESSION_MAX: Final = (1 << 32) - 1
 
-# An event with one key and one dot can start with a short code instead of its key count and dot range.
-# _NEXT_DOT: the dot directly follows the last dot of the previous event.
-# _LAST_DOT: the dot is the last dot of the delta's context, which must contain only one replica id.
+# To save bytes, an event with one key and one dot is encoded with one of these codes in place of its key count and dot
+# range. _NEXT_DOT means that its dot directly follows the last dot of the previous event. _LAST_DOT means that its dot
+# is the last dot of the delta's context, which must then contain only one replica id.
 _NEXT_DOT: Final = 0
 _LAST_DOT: Final = KEYS_PER_EVENT_MAX + 1
 
@@ -59,7 +59,8 @@ class Kind(enum.IntEnum):
     STAGE = 24
     TAKEOVER = 25
     AUDIT = 26
-    # Has no body. The sender accepts compressed pushes, and has no reference pushes yet (`push.compression`).
+    # Has no body. Tells the receiver that the sender accepts compressed pushes, and holds none of the earlier pushes
+    # that they are compressed against (`push.compression`).
     PUSH_RESET = 27
     # Requests to voters and their responses; see `quorum.messages`.
     CONFIRM = 32
@@ -335,7 +336,8 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
         for _ in range(keys - 1):
             parts.append(_read_part(reader, names))
             covered.update(parts[-1].delta.context)
-    # A coalesced event of one key owns only some dots of its range.
+    # An event that was merged from several updates of one key spans a range that may include dots of other keys. For
+    # such an event, only the first and last dot must be in the context.
     if not (covers(covered, first, last) or (keys <= 1 and first in covered and last in covered)):
         raise CodecError("the deltas of an event do not cover all of its dots")
     return Event(first, last, tuple(parts))
@@ -460,7 +462,7 @@ ACK: Final = Fields(Ack, integer(SESSION_MAX), integer(SESSION_MAX))
 
 
 def one_shard(message: Any) -> tuple[int]:
-    """Returns the shard numbers of a message that has a single `shard` field, for use as `Form.shards`."""
+    """Returns `message.shard` as a tuple. Used as `Form.shards` for messages that concern a single shard."""
     return (message.shard,)
 
 

@@ -30,19 +30,20 @@ from crdtmesh.replication.transfer import messages as shard_wire
 # joining node may receive the same large entries from several peers.
 _WAITING_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
-# Limit on the number of waiting messages. It is needed because each message is compared with all others. The byte limit
-# is not enough: even a small push is offloaded if it supersedes many dots.
+# Limit on the number of large messages that wait to be applied. Each new message is compared with all waiting ones, so
+# their number must be bounded. The byte limit does not bound it, because even a small push is offloaded if it removes
+# many dots.
 _WAITING_MAX: Final = 1_024
 
-# A small push can remove all elements of a large entry. Joining a context with more dots than this takes more than a
-# few milliseconds.
+# A push whose causal context has more dots than this is joined in a thread, because the join takes more than a few
+# milliseconds. The push itself may be small: a few bytes can remove all elements of a large entry.
 _DOTS_MAX: Final = 1_024
 
 # Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the loop.
 _JOINS_MAX: Final = 4
 
-# Limit on the pushes (usually at most 32 KiB each) that wait for one large message. Further pushes are applied
-# immediately.
+# Limit on the later pushes (usually at most 32 KiB each) that are held back until one large message is applied. Further
+# pushes are applied immediately, out of order.
 _HELD_BACK_MAX: Final = 1_024
 
 _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
@@ -51,7 +52,7 @@ _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
     wire.Kind.STAGE: shard_wire.read_stage,
 }
 
-# Bytes to search for the first key, which comes after the replica ids and a few numbers.
+# How much of an undecoded body is searched for its first key, which follows the replica ids and a few numbers.
 _HEAD_BYTES: Final = 16 * 1024
 
 
@@ -121,7 +122,7 @@ class OffloadedMessage(OffloadedWork):
     def check_ids(self) -> None:
         """Sets `is_known` to whether the system's table has all replica ids of the message.
 
-        A message with new ids is decoded twice; see `is_read`.
+        If not, the message is first decoded against a scratch table, and then again; see `is_decoded`.
         """
         self.is_known = all(each in self.system.table for each in self._ids)
 
@@ -133,7 +134,7 @@ class OffloadedMessage(OffloadedWork):
             self._read()
 
     def use(self) -> None:
-        """Passes the message to the `take_back` callback after a step."""
+        """Reports to the `on_step_done` callback that the thread has finished decoding or joining."""
         self._take_back(self)
 
     def _read(self) -> None:
@@ -184,7 +185,8 @@ class OffloadedMessage(OffloadedWork):
     def comes_first(self, system: str, message: wire.Push | shard_wire.Stage) -> bool:
         """Returns True if a later message must wait for this message.
 
-        A chunk waits for an earlier chunk. A push waits if it changes this message's first key.
+        A chunk of a shard transfer waits for an earlier chunk. A push waits if it changes the first entry of this
+        message.
         """
         is_chunk = self.frame.kind is wire.Kind.STAGE
         if isinstance(message, shard_wire.Stage):
@@ -234,7 +236,7 @@ class OffloadedMessages:
         return len(self._messages) < _WAITING_MAX and waiting_bytes + size_bytes <= _WAITING_BYTES_MAX
 
     def offload_join(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
-        """Offloads the join of a push that supersedes many dots, whatever its size. Returns True if it did so."""
+        """Starts joining a push in a thread if it removes or replaces many dots. Returns True if it took the push."""
         may_offload = self._options.offload_bytes_min > 0 and self.resumed is None and system.name in self._systems
         if not may_offload or not _is_heavy(push) or not self._has_capacity(len(frame.message)):
             return False
@@ -311,7 +313,7 @@ class OffloadedMessages:
         return () if self.resumed is None else self.resumed.contexts
 
     def is_reading(self, shard: Shard | None) -> bool:
-        """Returns True if a pending message may contain missing events of a shard, so peers need not resend them."""
+        """Returns True if a large message for this shard has arrived but is not applied yet."""
         return shard is not None and any(
             self._line_of(message) == (shard.system, shard.number) for message in self._messages
         )

@@ -105,11 +105,12 @@ class OffloadedUpdate(OffloadedWork):
         )
         self.push = messages.encode_push(table, self._clock.time, [(self.shard.number, [event])])
         for (entry, copy, seen, _), delta in changed:
-            # An empty context is enough: a mutation adds only new dots, which cannot have been removed.
+            # The join needs no context of the entry: a local update adds only new dots, which cannot have been removed
+            # yet.
             ready = entry.data_type.absorb(copy.store, CausalContext(table), delta)
             if seen is not copy:
                 self._own_store, _ = entry.data_type.absorb(seen.store, CausalContext(table), delta)
-            # Documents are stored in several rows; see `large_pieces`.
+            # A Yjs document is stored in several rows (see `large_pieces`), so no single row is prepared for it.
             is_document = entry.name.type_name == DOCUMENT_TYPE
             row = b"" if is_document else write_row(entry.name, entry.data_type, ready[0], table)
             self._done.append((entry, ready, row if len(row) > OFFLOAD_BYTES_MIN else b""))
@@ -118,13 +119,14 @@ class OffloadedUpdate(OffloadedWork):
     def use(self) -> None:
         """Attaches this result to the update, unless the entries have changed in the meantime."""
         if self.is_current:
-            # Keep a copy of the update, because a reference cycle would hold this memory until a full collection.
+            # The update is about to refer to this object, so refer back only to a copy of it. A reference cycle would
+            # keep this memory until a full garbage collection.
             update, self._update = self._update, self._update.leaving(self._update.beside)
             update.worked_out = self
 
     @property
     def is_current(self) -> bool:
-        """Whether the entries and the next dot are unchanged since they were captured."""
+        """Whether the update's entries and the shard's next dot are unchanged since the constructor copied them."""
         shard, view = self.shard, self._update.view
         return shard.mutation.next == self._first and all(
             entry.version == copy.version

@@ -5,10 +5,11 @@ from typing import Final
 
 SECOND_NS: Final = 1_000_000_000
 
-# Keys are written by people. This fits a parent and a name of 256 bytes each and a separator, with space to spare.
+# Limit on a key. An actor's key fits with space to spare: a parent and a name of 256 bytes each, and a separator.
 KEY_BYTES_MAX: Final = 1024
 
-# The name of a companion entry (`operation_ids`, `expiry`) is the entry's key plus a short suffix.
+# Limit on an entry's name on the wire. It exceeds the key limit because the hidden entries for an entry's operation ids
+# and expiry are named by its key plus a short suffix.
 NAME_BYTES_MAX: Final = KEY_BYTES_MAX + 64
 
 # The length of a system's name is encoded in one byte.
@@ -19,27 +20,29 @@ SYSTEM_BYTES_MAX: Final = 255
 SYSTEMS_MAX: Final = 256
 """Limit on the number of systems that have entries."""
 
-# A system keeps its contexts after its last entry is removed. If it were recreated, it would number its events from 1
-# again and peers would drop them. This higher limit keeps mistyped, empty systems from blocking new systems.
+# An emptied system must keep its causal contexts: if it were dropped and recreated, it would number its events from 1
+# again, and peers would discard them as duplicates. Empty systems count only toward this higher limit, so that mistyped
+# system names do not use up SYSTEMS_MAX.
 SYSTEMS_KNOWN_MAX: Final = 4096
 """Limit on the number of systems, including empty systems."""
 
-# With more shards, repair, audit and transfer work on smaller units, but each shard needs its own vector. With 16
-# shards, a million keys are 62,500 per shard. The shard count is encoded in one byte.
+# With more shards, repair, audit and transfer work on smaller units, but peers must exchange one more applied set for
+# each shard. With 16 shards, a million keys are 62,500 per shard. The shard count is encoded in one byte.
 SHARDS_DEFAULT: Final = 16
 SHARDS_MAX: Final = 256
 
 # Replica ids of one shard are bounded by `crdts.core.dots.REPLICA_CAPACITY_MAX`, the capacity of its table.
 
-# Fingerprint buckets per shard. With a million keys in 16 shards a bucket holds 15 entries, so a shard transfer sends
-# 15 entries for each one that differs. All bucket hashes take 64 KiB, less than 1 % of the size of the entries.
+# Hash buckets per shard. A shard transfer compares the buckets' hashes and sends every bucket that differs. With a
+# million keys in 16 shards a bucket holds 15 entries, so a shard transfer sends 15 entries for each one that differs.
+# All bucket hashes take 64 KiB, less than 1 % of the size of the entries.
 BUCKETS: Final = 4096
 
 # At about 420 bytes per entry, a full shard takes 4.2 GB, more than a node is expected to hold.
 ENTRIES_PER_SHARD_MAX: Final = 10_000_000
 
-# Soft and hard limit on an entry's size. A repair may have to send a whole entry: 17 fragments at the hard limit. An
-# entry above the soft limit no longer fits in one fragment, and causes a warning.
+# Soft and hard limit on an entry's size. An entry above the soft limit no longer fits in one link payload, and causes a
+# warning. The hard limit exists because a repair may have to send a whole entry, which then takes 17 payloads.
 ENTRY_BYTES_SOFT: Final = 256 * 1024
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 
@@ -47,18 +50,21 @@ ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 # pieces. A new node must still receive it in one message, with space left for concurrent writes.
 DOCUMENT_BYTES_MAX: Final = 64 * 1024 * 1024
 
-# The largest single update of a document. Images are below 8 MiB, which is also the limit on queued pushes per link.
+# Limit on a single update of a Yjs document. It leaves space for a pasted image, and stays just below the 8 MiB of
+# pushes that may be queued for one peer.
 DOCUMENT_UPDATE_BYTES_MAX: Final = 8 * 1024 * 1024 - 64 * 1024
 
 # Bounds the dots of one event. Its size in bytes is bounded by the size limit of an entry.
 OPERATIONS_PER_UPDATE_MAX: Final = 4096
 KEYS_PER_UPDATE_MAX: Final = 64
 
-# Each key may have a companion entry for its expiry, and the first key also has one for operation ids.
+# Limit on the entries in one event. Besides its own keys, an update may write one hidden expiry entry per key, and one
+# hidden entry for operation ids.
 KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 
-# Limit on the companion entries that a turn writes in the same event as its state, expiry and operation ids. Further
-# companion entries go into additional events, which follow immediately and share the commit of the first event.
+# Limit on the companion entries (hidden entries such as outbox calls) that an actor's turn writes in the same event as
+# its state. Further companion entries go into additional events, which follow immediately and share the commit of the
+# first event.
 COMPANIONS_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
 # Size limit of a push that combines several events. It is half of a typical socket buffer, or 300 to 500 small events.
@@ -71,14 +77,14 @@ OFFLOAD_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 # The largest payload that a peer link accepts.
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
 
-# Limit on one repair message, which must hold all entries that share an event. It fits one entry at its hard limit with
-# its context and a vector. A larger message would delay all other traffic. Entries that do not fit are sent by a shard
-# transfer instead, which applies all its chunks atomically.
+# Limit on one repair message. All entries that one event changed must travel in the same message. The limit fits one
+# entry of ENTRY_BYTES_MAX with its causal context and an applied set; a larger message would delay all other traffic.
+# Entries that do not fit are sent by a shard transfer instead, which applies all its chunks atomically.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
-# A message above PAYLOAD_BYTES_MAX is fragmented and reassembled. This limit on a message fits 23 times ENTRY_BYTES_MAX
-# (23 partitioned nodes each filled the same entry), or a document of DOCUMENT_BYTES_MAX. At most two messages per peer
-# are reassembled at a time. Nodes of the first release accept 64 MiB.
+# Limit on one message; above PAYLOAD_BYTES_MAX it is sent in fragments. Merging can grow an entry past its own limit,
+# so this fits an entry that 23 partitioned nodes each filled to ENTRY_BYTES_MAX, or a document of DOCUMENT_BYTES_MAX.
+# At most two messages per peer are reassembled at a time. Nodes of the first release accept 64 MiB.
 MESSAGE_BYTES_MAX: Final = 96 * 1024 * 1024
 
 # Limit on linked peers. By default a node pushes to every peer; above about 30 peers, forwarding along a tree is
@@ -93,11 +99,13 @@ OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 STAGED_BYTES_MAX: Final = 1024 * 1024 * 1024
 STAGED_KEPT_NS: Final = 600 * SECOND_NS
 
-# Postponed records are written once they reach this total size, which an idle disk writes in about 10 ms.
+# Records that no reply waits for are not written at once. They are written at the latest when they reach this total
+# size, which an idle disk writes in about 10 ms.
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
-# How long the write of a peer's push may be delayed if nothing waits for it, counted from the last tick. The delay lets
-# a stream of updates share commits. A single push after a pause is written immediately.
+# How long a push from a peer may stay unwritten if no reply depends on it, so that a stream of pushes shares commits.
+# The time counts from the last tick, which is long ago on an idle node, so a single push after a pause is written
+# immediately.
 PUSH_WRITE_DELAY_MS: Final = 20
 
 # The value of `push_batch_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
@@ -107,7 +115,8 @@ PUSH_BATCH_NS: Final = 10_000_000
 # Ten years. A longer ttl is effectively no expiry.
 TTL_MS_MAX: Final = 10 * 366 * 86_400_000
 
-# Limits on the recent frames that are kept to distinguish a resent event from a duplicated replica id.
+# Limits on the recent PUSH messages that are kept. If an event arrives twice, they show whether it was merely resent or
+# whether two processes use the same replica id (`push.recent_frames`).
 RECENT_FRAMES_MAX: Final = 1024
 RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 

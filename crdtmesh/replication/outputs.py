@@ -49,7 +49,7 @@ Outgoing = SendTo | Persist
 
 
 class Committed(NamedTuple):
-    """All state that this ticket's operation could have seen is on disk, so the reply may be sent."""
+    """The ticket's operation succeeded: all state that it wrote or saw is on disk, so the reply may be sent."""
 
     ticket: Hashable
 
@@ -78,7 +78,7 @@ class LevelTimeout(NamedTuple):
 
 
 class ReadAt(NamedTuple):
-    """The result of a read: the joined copies of as many voters as the level requires. These voters have it on disk.
+    """The result of a read at a consistency level: the join of the voters' copies, which they have on disk.
 
     Attributes:
         found: whether the entry has any state.
@@ -173,7 +173,7 @@ class Changed(NamedTuple):
 
 
 class CaughtUp(NamedTuple):
-    """This replica has caught up in one system: it has all events that a peer had when they first compared."""
+    """This replica has caught up in one system: it has all events that a peer reported after this node started."""
 
     system: str
 
@@ -198,7 +198,10 @@ class ShardTaken(NamedTuple):
 
 
 class Reconciled(NamedTuple):
-    """This replica has caught up in all systems: it asked a peer in this run, and has all events that the peer had."""
+    """This replica has caught up in all systems.
+
+    Since its start, it has asked a peer which events the peer has, and has applied all of them.
+    """
 
 
 AlarmKind = Literal[
@@ -220,7 +223,10 @@ class Alarm(NamedTuple):
 
 
 class RightsWanted(NamedTuple):
-    """A bounded counter update was refused because this replica has too few rights. Peers may have spare rights."""
+    """A bounded counter update was refused because this replica has too few rights.
+
+    Rights are a replica's share of the amount that may still be spent. The driver can request spare rights from peers.
+    """
 
     key: EntryKey
 

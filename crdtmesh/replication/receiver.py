@@ -55,9 +55,9 @@ class Receiver:
         self._offloaded_messages: Final = offloaded_messages
         offloaded_messages.apply = self._take_back
         self._incoming: Final[dict[str, Incoming]] = {}
-        # A handler receives the peer's name and the message. If the message concerns a system, it also receives the
-        # system (unregistered until `Systems.keep`, if it is new) and the frame. TAKEOVER is missing because it occurs
-        # only in the log.
+        # Message handlers. Each receives the peer's name and the message. If the message concerns a system, the handler
+        # also receives the system and the frame, and must register a new system with `Systems.keep`. TAKEOVER has no
+        # handler because it occurs only in the log.
         self._takers: Final[Mapping[Kind, Callable[..., None]]] = {
             Kind.PUSH: exchange.on_push,
             Kind.DIGEST: exchange.on_digest,
@@ -93,7 +93,7 @@ class Receiver:
             self._kernel.tell(peer, Kind.PUSH_RESET, b"")
 
     def peer_down(self, peer: str) -> None:
-        """Drops the incomplete messages and reference pushes of a peer whose link is down."""
+        """Drops the incomplete messages and the decompression state of a peer whose link is down."""
         self._incoming.pop(peer, None)
 
     def receive(self, payload: bytes, source: str) -> None:
@@ -123,7 +123,7 @@ class Receiver:
                     self._take(frame, message.source)
                 except (CrdtError, LimitExceeded) as error:
                     self._reject(message.source, error)
-        finally:  # otherwise later messages would be mistaken for this message
+        finally:  # even after an error, or the next message would be given this message's decoded body
             self._offloaded_messages.resume_waiting()
 
     def _reject(self, source: str, error: Exception) -> None:
@@ -147,13 +147,15 @@ class Receiver:
         if take is None:
             raise CodecError(f"{frame.kind.name} is not a valid message between peers")
         if Kind.CONFIRM <= frame.kind <= Kind.INHERIT:
-            self._quorum.follow()  # responses under different voter lists must not add up to a majority
+            # Catch up with changes of the voter list first, because responses that were given under different lists
+            # must not add up to a majority.
+            self._quorum.follow()
         if form is None:
             take(source)
         elif form.shards is None:
             take(source, messages.decode(frame.body, ReplicaTable(), form.read))
         else:
-            # A new system is only a draft here. The handler keeps it once the message has proved valid.
+            # An unknown system is not registered yet. The handler registers it once the message has proved valid.
             system = self._offloaded_messages.system_of(frame)
             take(source, self._read(frame, form, system), system, frame)
 

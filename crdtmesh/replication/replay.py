@@ -77,7 +77,7 @@ def apply_events(
     *,
     ready: Mapping[EntryName, Ready] = NOTHING_READY,
 ) -> None:
-    """Applies the events of a push, skipping those already applied. For `ready`, see `Shard.apply_event`."""
+    """Applies the events of a push, skipping those already applied. `ready` has joins that a thread precomputed."""
     changes: list[Change] = []
     event_writer.changes.size_bytes = size_bytes // max(1, len(events))
     for shard, event in events:

@@ -270,9 +270,10 @@ class Replica:
         return self.apply(Update(key, operations), ticket=ticket, wall_ms=wall_ms)
 
     def require_format(self, version: int) -> None:
-        """Raises the store's format to `version`, as part of the open commit group.
+        """Raises the format version of the store on disk, so that older releases refuse to open it.
 
-        Call it when writing data that no rule in `log.formats` covers.
+        The change is part of the open commit group. Call this when writing new kinds of data that `log.formats` does
+        not detect by itself.
         """
         self._event_writer.formats.require(version)
 
@@ -288,7 +289,7 @@ class Replica:
             self._kernel.keep(StateRecord(CALLS_KEY, b""))
 
     def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
-        """Opens the snapshot for a turn. A missing entry is created empty, without an event.
+        """Opens a stable view of an entry for an actor's turn. A missing entry is created empty, without an event.
 
         An expired entry is removed first. An expired linearizable register (`is_agreed`) stays until it is overwritten.
 
@@ -329,9 +330,10 @@ class Replica:
         self._explainer.ask(ticket, peer, key, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def retire(self) -> None:
-        """Prepares for shutdown: stops delaying pushes, and stops responding to EXPLAIN.
+        """Prepares for shutdown: stops delaying pushes, and stops responding to EXPLAIN requests.
 
-        A stopping peer uses EXPLAIN to find a node that takes over its counter rights. It must not choose this node.
+        A stopping node gives its share of each bounded counter to a peer that responds to EXPLAIN. Staying silent keeps
+        other stopping nodes from choosing this node.
         """
         self._explainer.is_silent = True
         self._event_writer.hurry()
@@ -352,7 +354,10 @@ class Replica:
 
     @property
     def awaits_disk(self) -> bool:
-        """Whether anything waits for a commit in flight. If not, the driver may delay calling `persisted`."""
+        """Whether a reply, a message or a checkpoint waits for a commit in flight.
+
+        If not, the driver may delay calling `persisted`.
+        """
         return self._kernel.barrier.is_awaited or self._event_writer.checkpoints.is_running
 
     def acknowledge(
@@ -456,16 +461,16 @@ class Replica:
         return tickets
 
     def token(self, key: EntryKey) -> bytes:
-        """Returns a token for the events applied so far in a key's shard. Any node can pass it to `await_token`.
+        """Returns a session token, which lists the events applied so far in a key's shard.
 
-        Wait for `barrier` before revealing it.
+        Any node can wait for these events with `await_token`. Wait for `barrier` before revealing the token.
         """
         return self._tokens.make(key.system, self.shard_of(key))
 
     def session_token(self, key: EntryKey) -> str:
-        """Returns the result of `token` as text for clients, in the format SHARD-DISK.TOKEN.
+        """Returns a session token (see `token`) as text for clients, in the format SHARD-DISK.TOKEN.
 
-        A token supersedes earlier tokens with the same SHARD-DISK prefix.
+        A client needs to keep only the newest token for each SHARD-DISK prefix.
         """
         return self._tokens.text(self.shard_of(key), self.token(key))
 
@@ -498,7 +503,8 @@ class Replica:
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
         """Copies all events and promised ballots from a majority of the voters to this node's disk.
 
-        `ReadAt` or `LevelTimeout` follows for the ticket.
+        The remaining voters do this before a voter is removed, so that no confirmed write is lost with it. `ReadAt` or
+        `LevelTimeout` follows for the ticket.
         """
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
@@ -538,7 +544,7 @@ class Replica:
 
     @property
     def lagging(self) -> frozenset[str]:
-        """The peers for which pushes were dropped and no anti-entropy round has started since."""
+        """The peers that missed a push because a queue was full, and whose anti-entropy round has not started yet."""
         return frozenset(self._kernel.outbox.lagging)
 
     @property
@@ -558,7 +564,7 @@ class Replica:
         return self._systems.read(key)
 
     def remove_with(self, companions_of: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
-        """Registers the function that lists an entry's companion entries, which are removed when the entry expires."""
+        """Registers a function that lists an entry's hidden companion entries, which are removed when it expires."""
         self._updates.companions_of = companions_of
 
     def peek(self, key: EntryKey) -> EntryView | None:
@@ -568,7 +574,7 @@ class Replica:
     def written(self, key: EntryKey) -> EntryView | None:
         """Like `read`, but also returns an expired entry that is not removed yet.
 
-        A write uses this to find the earlier writes that it builds on.
+        A write under a ballot needs the expired value, because it records which earlier writes it follows.
         """
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
@@ -674,7 +680,7 @@ class Replica:
         return self._systems.names
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """Returns the number of applied events for each replica id, that is, for each run of each node."""
+        """Returns the number of applied events for each replica id. A node has a new replica id after each start."""
         return self._systems.applied_by_run()
 
     def summary(self) -> list[SystemSummary]:
@@ -706,11 +712,11 @@ class Replica:
 
     @property
     def has_news(self) -> bool:
-        """Whether outputs are ready to be taken. The last steps of a loop iteration may have produced some."""
+        """Whether `take_outgoing` or `take_events` has something to return now."""
         return self._kernel.has_news
 
     def settle(self) -> None:
-        """Makes the next `take_outgoing` write all postponed records. Call it before shutting down."""
+        """Makes the next `take_outgoing` write all records that are not on disk yet. Call it before shutting down."""
         self._event_writer.settle()
 
     def take_outgoing(self) -> list[Outgoing]:

@@ -52,7 +52,7 @@ class Timer(enum.IntEnum):
     LEASE = enum.auto()
     """Renews the lease, or lets it expire."""
     AGE = enum.auto()
-    """Fires whenever this node's time as the sole voter doubles."""
+    """Fires whenever this node's time as the only voter doubles, to record the mesh's age (`quorum.bootstrap`)."""
 
 
 TimerKey = tuple[Timer, Hashable]

@@ -101,9 +101,10 @@ class Update:
 
     @property
     def only_looks(self) -> bool:
-        """Whether the update is read-only.
+        """Whether the update has no operations and changes nothing.
 
-        Such an update confirms the current value of a linearizable register, and rewrites that value if necessary.
+        It is used to read a linearizable register: a majority confirms the current value, which is written again if
+        necessary.
         """
         return not self.operations and not self.is_batch
 

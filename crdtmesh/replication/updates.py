@@ -39,14 +39,15 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
 from crdtmesh.replication.update import Part, Update
 
-# A turn creates an empty entry (700 bytes) for a missing key. After this many, those never written are dropped.
+# A turn on a missing key creates an empty entry (700 bytes), even if it only reads. After this many such entries, those
+# that were never written are dropped.
 UNTOUCHED_MAX: Final = 1_024
 
 _Part = tuple[Entry, Sequence[Operation]]
 
 
 class UpdateResult:
-    """The in-memory effect of an update, which `Committed` acknowledges later. A class for speed, like `Update`.
+    """The effect of an update in memory. It is not durable until `Committed` is emitted for the update's ticket.
 
     Attributes:
         event: the dot range of the update; None if no operation had an effect.
@@ -150,7 +151,7 @@ class Updates:
     def _apply_expiring(
         self, update: Update, shard: Shard, found: Entry | None, ttl_ms: int, ticket: Hashable | None
     ) -> UpdateResult:
-        """The fast path of `_apply_all` for one entry with a ttl, as caches and sessions write them."""
+        """Applies an update of a single entry with a ttl. A faster form of `_apply_all`, for caches and sessions."""
         if update.is_batch:
             _require_size(update)
         self._is_system_new = False
@@ -180,7 +181,10 @@ class Updates:
         return UpdateResult(run, done.touched, done.entry, done.others)
 
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Applies an update of any entries of one shard, with their companion entries, unless it is a duplicate."""
+        """Applies an update in the general case: several entries of one shard, operation ids, ttls, outbox calls.
+
+        An update that repeats an operation id changes nothing.
+        """
         prepared = self._prepare(update, wall_ms)
         if prepared is None:
             self._kernel.wait(ticket)
@@ -219,9 +223,9 @@ class Updates:
         return False
 
     def unmeasured(self, update: Update) -> list[OffloadedRow]:
-        """Returns work that encodes, in a thread, each large entry whose size the update will have to measure.
+        """Returns work for a thread: encoding the large entries whose size this update must check against the limit.
 
-        Measuring an entry is O(1) once its row is encoded.
+        Once an entry is encoded, the check on the event loop is O(1).
         """
         found: list[OffloadedRow] = []
         for key, operations in update.parts:

@@ -356,7 +356,8 @@ _MODULES: Final = {
 }
 
 
-if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelt name
+# hidden from type checkers, because with a module `__getattr__` they would accept any misspelt name
+if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:

@@ -192,7 +192,10 @@ class Refused(HandlerError):
 
     @classmethod
     def _received(cls, message: str, outcome: Outcome, refusal: str) -> Self:
-        """Rebuilds a refusal that was received. If it is not caught, its serialized form is forwarded unchanged."""
+        """Rebuilds a `Refused` that a node reported.
+
+        The received JSON is kept as it is, so an action that does not catch the error passes on exactly what it got.
+        """
         error = cls.__new__(cls, message)
         CallError.__init__(error, message, outcome=outcome)
         found = json.loads(refusal)
@@ -201,7 +204,7 @@ class Refused(HandlerError):
 
 
 class InsufficientRights(Refused, InvalidOperation):
-    """A bounded counter can't be lowered by this amount on this node."""
+    """A bounded counter can't be lowered by this amount, because this node's share of the count is too small."""
 
     code = "invalid_operation"
 
@@ -235,7 +238,7 @@ class Forbidden(CallError):
 
 
 class Undone(CallError):
-    """This call was rolled back because an earlier call on the same actor was rejected; retry it."""
+    """This call was rolled back because an earlier call on the same actor was rejected. It is safe to retry."""
 
     code = "undone"
 
@@ -266,7 +269,7 @@ _CLASSES: Final[dict[str, type[CallError]]] = {
 
 
 _REFUSAL_CHARS_MAX: Final = 1_024
-"""The longest serialized refusal that a node forwards."""
+"""Limit on the JSON of a `Refused` error's reason and values. A node forwards nothing longer."""
 
 
 def _written(reason: str, values: Mapping[str, Any]) -> str:

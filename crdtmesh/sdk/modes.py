@@ -13,16 +13,19 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, P
 if TYPE_CHECKING:
     from typing_extensions import TypeVar as DefaultTypeVar
 
-    # The default makes the result `Any` if the caller names no class.
+    # The result type of a method. It defaults to `Any`, for callers that do not pass `returns=`.
     R = DefaultTypeVar("R", default=Any)
-    # Lets users annotate with `Job` alone, for either client.
+    # `Awaited` or `Blocking`. It defaults to `Any`, so that users can write plain `Job` for either client.
     AnyMode = DefaultTypeVar("AnyMode", default=Any)
 else:
     R = TypeVar("R")
     AnyMode = TypeVar("AnyMode")
 
 ANY_CLASS: Final[Any] = Any
-"""The default of `returns=` and `of=`: any class. Type checkers do not accept `Any` itself as a `type[T]`."""
+"""The default value of the `returns=` and `of=` arguments, which means "do not check or convert".
+
+It is `Any` under another name, because type checkers do not accept `Any` itself as a `type[T]`.
+"""
 
 P = ParamSpec("P")
 Mode = TypeVar("Mode")
@@ -40,21 +43,25 @@ class Runner(Protocol):
     """Runs a coroutine on the blocking client's event loop, and waits for it."""
 
     def __call__(self, call: Coroutine[Any, Any, R], /) -> R:
-        """The coroutine's result."""
+        """Runs the coroutine and returns its result."""
         ...
 
 
 class OfBoth(Generic[Mode]):
-    """Base of classes that both clients share. Their methods must not call each other, because they may block."""
+    """Base of the classes that the asyncio client and the blocking client share.
+
+    Their decorated methods must not call each other. On the blocking client, the inner call would block the event loop
+    that has to run it.
+    """
 
     __slots__ = ("_run",)
 
     _run: Runner | None
-    """None for the asyncio client."""
+    """Runs a coroutine to its end for the blocking client; None for the asyncio client."""
 
 
 class method(Generic[P, R]):  # noqa: N801 - a decorator, as `property` is
-    """Makes a coroutine function a method for both clients."""
+    """Decorator for a coroutine method: it is awaited on the asyncio client, and blocks on the blocking client."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]]) -> None:
         self._function = function
@@ -82,7 +89,7 @@ class method(Generic[P, R]):  # noqa: N801 - a decorator, as `property` is
 
 
 class stream(Generic[P, R]):  # noqa: N801 - as above
-    """Makes a function that returns an asynchronous generator a method for both clients."""
+    """Decorator for an async generator method. On the blocking client it becomes an ordinary generator."""
 
     def __init__(self, function: Callable[Concatenate[Any, P], AsyncGenerator[R, None]]) -> None:
         self._function = function

@@ -30,11 +30,15 @@ Mode = TypeVar("Mode")
 
 _LINEARIZABLE_TYPE: Final = "LWWRegister"
 
-# `tuple` is listed first, because the check for an abstract class takes several times as long.
+# The types allowed for an operation's arguments. `tuple` is listed although it is iterable, because `isinstance` is
+# several times faster for it than for the abstract class.
 _ARGUMENTS: Final = (tuple, Iterable)
 
 HEADS_REMEMBERED_MAX: Final = 4_096
-"""Size of the cache of serialized request heads, about 300 bytes each. Clients often use the same entries again."""
+"""Size of the cache of serialized request prefixes (an entry's key and the options), at about 300 bytes each.
+
+The cache pays off because clients often use the same entries again.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,12 +62,12 @@ class StateEntry:
 
     @property
     def name(self) -> str:
-        """The key without its template, to pass to other calls together with `parent`."""
+        """The key without the template prefix that an instance's key has. Pass it to other calls with `parent`."""
         return split_entry_key(self.key)[0]
 
     @property
     def parent(self) -> str:
-        """The template, when this is the state of an instance; else empty."""
+        """The name of the template, if this entry is the state of one of its instances; otherwise empty."""
         return split_entry_key(self.key)[1]
 
 
@@ -266,7 +270,7 @@ class StateMethods(OfBoth[Mode]):
         session: Session | None = None,
         timeout: float | None = None,
     ) -> bool:
-        """Removes one entry, as far as the node has seen it. Concurrent changes by others survive.
+        """Removes one entry. Changes from other nodes that the connected node has not seen yet survive.
 
         Args:
             system: the actor system.
@@ -421,11 +425,11 @@ def _key(system: str, key: str, type_name: str) -> Any:
 
 
 def _remembered(make: Any, *what: Any) -> bytes:
-    """Returns the head of a request from the cached function `make`."""
+    """Calls the `lru_cache` function `make`, and bypasses its cache if an argument is unhashable."""
     try:
         return cast("bytes", make(*what))
     except TypeError:
-        return cast("bytes", make.__wrapped__(*what))  # unhashable argument; `make` reports which
+        return cast("bytes", make.__wrapped__(*what))  # an argument has the wrong type; let `make` name it
 
 
 @functools.lru_cache(HEADS_REMEMBERED_MAX)

@@ -33,7 +33,8 @@ class Ballot(NamedTuple):
     def preempts(self, other: "Ballot") -> bool:
         """Returns whether a voter that has promised `other` may promise this ballot.
 
-        The counter must be strictly greater, because versions, and thus the fencing tokens of locks, derive from it.
+        The counter must be strictly greater; the replica id does not break ties. A register's version is derived from
+        the counter alone, and locks use versions as fencing tokens, which must differ between holders.
         """
         return self.counter > other.counter
 

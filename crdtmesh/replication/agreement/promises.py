@@ -32,20 +32,21 @@ PROMISE_KIND: Final = b"b"
 # take 50 MB.
 PROMISES_MAX: Final = 262_144
 
-# Each eviction removes 1/_PARTS of the promises, so that the floor's row is rarely written.
+# When PROMISES_MAX is exceeded, the oldest 1/_PARTS of the promises are merged into the floor (one promise for all
+# other keys) at once, so that the floor's row is rarely written.
 _PARTS: Final = 16
 
 HASH_BYTES: Final = 16
 """Size of the hash that identifies an entry."""
 
 _STEPS: Final = 64
-"""Largest increment from one ballot counter to the next.
+"""A new ballot counter exceeds the highest known counter by 1 to this many; see `Promises.next`.
 
-Counters are milliseconds, so this increment is small compared with clock skew.
+Counters follow the clock in milliseconds, so this increment is small compared with clock skew.
 """
 
 _ANY: Final = bytes(HASH_BYTES)
-"""Reserved key hash. Its promise is a lower bound for the new ballots of all entries."""
+"""A reserved key hash that stands for all entries. No new ballot is promised unless it exceeds this key's promise."""
 
 
 class Promises:
@@ -130,20 +131,23 @@ class Promises:
 
         Also writes to disk any promises that were only in memory.
 
-        The first item is the floor, with an empty hash.
+        The first item has an empty hash: it is the promise for all keys that have none of their own.
         """
         for name in list(self._unstored):
             self._set(name, self._by_key[name], is_stored=True)
         return [(b"", self._floor), *self._by_key.items()]
 
     def inherit(self, promises: Iterable[tuple[bytes, Ballot]]) -> None:
-        """Adopts another voter's promises, because a proposer's majority may depend on them."""
+        """Merges another voter's promises into this voter's, keeping the higher ballot for each key.
+
+        A new voter must honour them, because a proposer may rely on a majority that the new voter now helps to replace.
+        """
         for name, ballot in promises:
             if not name:
                 if ballot > self._floor:
                     self._raise_floor(ballot)
                     for lower in [name for name, own in self._by_key.items() if own < ballot]:
-                        self._drop(lower)  # the other voter may have merged a higher promise into its floor
+                        self._drop(lower)  # the other voter's floor may stand for a higher promise for this key
             elif ballot > self._by_key.get(name, self._floor):
                 self._set(name, ballot, is_stored=True)
 

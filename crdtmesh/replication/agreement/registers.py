@@ -77,7 +77,10 @@ def current(store: RegisterStore) -> Any:
 
 
 def current_state(store: RegisterStore) -> Any:
-    """Like `current`, but may return None, without decoding it, for a value that is not in the stamped format."""
+    """Returns a register's winning value like `current`, for callers that want only [type URL, bytes, tags].
+
+    To save decoding, it may return None for a value that does not have this shape.
+    """
     if len(store) == 1:
         [(_, _, canonical)] = store.values()
         if not values.is_list(canonical):

@@ -1,6 +1,6 @@
 """Catch-up: decides when a replica has the events that its peers had, so that it may count toward quorums.
 
-The catch-up target of each shard is the first vector (applied set) that any peer reports after this node starts.
+A shard has caught up once it has applied its *target*: the first set of applied events that a peer reports for it.
 Waiting for equality would not work, because under load a peer is always a few events ahead. A system has caught up when
 all its shards have.
 """
@@ -22,7 +22,10 @@ class CatchUp:
         self._targets: dict[tuple[str, int], CausalContext] = {}
 
     def compared(self, shard: Shard, theirs: CausalContext) -> None:
-        """Checks a shard against its catch-up target. The first vector passed for a shard becomes the target."""
+        """Marks a shard as caught up if it has applied its target.
+
+        The target is the first applied set (`theirs`) that any peer reported for the shard.
+        """
         name = shard.system, shard.number
         is_caught_up = shard.number not in self._lagging.get(shard.system, {shard.number})
         if is_caught_up or self._targets.setdefault(name, theirs).issubset(shard.applied):

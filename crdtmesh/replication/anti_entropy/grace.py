@@ -22,13 +22,13 @@ from crdtmesh.replication.state.shard import Shard
 # The grace period is at least a twentieth of the round interval. A shorter period would not repair anything sooner.
 _FLOOR_SHARE: Final = 20
 
-# Samples of the applied set per grace period. With two samples, sampling delays a repair by at most half a grace
-# period.
+# How often a shard's applied set is sampled per grace period. Only events in a sample that is one grace period old are
+# repaired, so two samples add at most half a period to a repair.
 _SAMPLES: Final = 2
 
 
 class Grace:
-    """Estimates the grace period: how much later than other peers a peer may receive a push."""
+    """Estimates the grace period: how long a push may still be in flight, so that repairing it would be wasted."""
 
     def __init__(self, options: ReplicationOptions) -> None:
         # The total time that a push may spend in the batches of the push tree.

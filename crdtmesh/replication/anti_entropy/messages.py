@@ -18,11 +18,12 @@ from crdtmesh.replication.options import SHARDS_MAX, SYSTEM_BYTES_MAX, SYSTEMS_M
 # Size of a system's hash in a DIGEST. Two different states collide with a probability of 2**-64.
 WHOLE_BYTES: Final = 8
 
-# Size of a shard's hash in a DIGEST. It is used only to locate a difference that the system's hash has shown. After a
-# collision (probability 2**-32), the difference is found when the next event changes either side.
+# Size of a shard's hash in a DIGEST. It can be short, because it only locates a difference that the system's hash has
+# already shown. If two hashes collide (probability 2**-32), the difference is found after the next event in the shard.
 SHORT_BYTES: Final = 4
 
-# Size of the *mark* in a DIGEST. The sender caches the receiver's vectors, and the mark is a hash of that cache.
+# Size of the *mark* in a DIGEST: a hash of the sender's cached copy of the receiver's applied sets. If the mark
+# matches, the receiver responds with only the changes to that copy.
 MARK_BYTES: Final = 4
 
 
@@ -49,7 +50,7 @@ class PackedDigest(NamedTuple):
 
 
 class Changes(NamedTuple):
-    """A vector encoded as the dots that it adds to a base vector, which the receiver has cached.
+    """An applied set, encoded as the dots that it adds to an earlier applied set (the base) that the receiver has.
 
     Attributes:
         unknown: the dots of replica ids that do not occur in the base.

@@ -11,7 +11,8 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.expiry import cell_of
 from crdtmesh.replication.state.shard import Shard
 
-# Session number of a REPAIR sent for a quorum operation. Such a repair does not indicate that pushes were lost.
+# Session number of a REPAIR that is sent for a quorum read or write. Unlike a repair by anti-entropy, it is no sign of
+# lost pushes, so the receiver does not speed up its rounds.
 NO_SESSION: Final = 0
 
 

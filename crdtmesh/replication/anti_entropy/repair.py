@@ -54,11 +54,12 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# Number of rounds with full repairs for a peer that may have missed pushes. There are two, because the disk may delay
-# the first round.
+# For this many rounds, a peer that may have missed pushes gets full repairs: all events that it lacks, including those
+# too recent for a normal round. There are two, because a slow disk may delay the first round.
 _ROUNDS_IN_FULL: Final = 2
 
-# With a push tree, the gap between rounds doubles while nothing is missing, up to this many intervals.
+# If pushes are forwarded along a tree, the gap between anti-entropy rounds doubles while nothing is missing, up to this
+# many round intervals.
 _SKIPPED_ROUNDS_MAX: Final = 32
 
 
@@ -96,13 +97,14 @@ class Repairer:
         self.overfull: Final[list[RepairSession]] = []
         self._grace = Grace(options)
         self.history: Final = AppliedHistory(self._grace)
-        # The peers that get full repairs, and since when.
+        # The peers that are sent all events that they lack, even recent ones (full repairs), and since when.
         self._in_full: dict[str, int] = {}
         self._missing: dict[ShardName, _MissingEvents] = {}
-        # The vectors that this replica last sent to each peer, and those that it last received.
+        # The applied sets that this replica last sent to each peer, and those that it last received. Later messages
+        # contain only the changes to them.
         self._sent = VectorMemory()
         self._received = VectorMemory()
-        # Round intervals since `troubled` was last called.
+        # Round intervals since events were last missing or a link changed. Drives the backoff of rounds.
         self._rounds = 0
         self._arm()
 
@@ -111,7 +113,10 @@ class Repairer:
         return self._kernel.node < peer
 
     def begin_round(self, relay: Relay) -> None:
-        """Starts a round by sending a DIGEST. A lagging peer has priority, and gets a full repair."""
+        """Starts an anti-entropy round by sending a DIGEST to one peer.
+
+        A peer that missed pushes is chosen first, and is sent all events that it lacks, even recent ones.
+        """
         outbox, now_ns = self._kernel.outbox, self._kernel.now_ns
         timeout_ns = self._options.repair_timeout_ns
         self._streams = {
@@ -131,8 +136,9 @@ class Repairer:
     def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
         """Chooses the peer for a round if the push tree is on. Returns None for most rounds while nothing is missing.
 
-        Repaired events are not forwarded along the tree. After a repair, rounds therefore go to the tree neighbours
-        until those events are older than the grace period, and then once more to each neighbour.
+        Events that arrive by repair are not forwarded along the tree, so the tree neighbours probably lack them too.
+        After a repair, rounds therefore go to the neighbours until those events are old enough to be repaired (the
+        grace period), and then once more to each neighbour.
         """
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
@@ -144,11 +150,14 @@ class Repairer:
         return self._rng.choice(peers) if is_due else None
 
     def troubled(self) -> None:
-        """Resets the backoff of rounds, because events are or may be missing here or at a peer."""
+        """Returns to one anti-entropy round per interval, because events may be missing here or at a peer."""
         self._rounds = 0
 
     def linked(self, peer: str) -> None:
-        """Schedules full repairs in both directions for a peer whose link is new or has dropped pushes."""
+        """Makes the next rounds with a peer exchange all missing events, even recent ones that may be in flight.
+
+        Called when the peer's link is new or has dropped pushes.
+        """
         self.troubled()
         self._in_full[peer] = self._kernel.now_ns
 
@@ -221,8 +230,8 @@ class Repairer:
         """
         nothing = self._digest_of([_EMPTY_DIGEST] * self._options.shards)
         found: dict[str, list[int]] = {}
-        # A DIGEST with SYSTEMS_MAX systems may have had no space for empty systems, so their absence is not a
-        # difference.
+        # A DIGEST lists at most SYSTEMS_MAX systems. If it is full, the sender may have left out empty systems, so
+        # their absence does not count as a difference.
         expected = systems.names if len(digests) < SYSTEMS_MAX else systems.names_for_digest(0)
         for name in sorted({*digests, *expected}):
             ours = self._digest(systems, name) if name in systems else nothing
@@ -329,7 +338,7 @@ class Repairer:
         self._continue(peer, stream)
 
     def _is_in_full(self, peer: str, now_ns: int) -> bool:
-        """Returns True if a peer gets full repairs. This lasts for two rounds, in case the first is slow."""
+        """Returns True if a peer is to be sent all events that it lacks, even recent ones; see `linked`."""
         since_ns = self._in_full.get(peer)
         if since_ns is not None and now_ns - since_ns >= _ROUNDS_IN_FULL * self._options.repair_interval_ns:
             del self._in_full[peer]
@@ -349,7 +358,7 @@ class Repairer:
     ) -> RepairSession:
         """Creates a session for the events that a peer lacks.
 
-        Unless `in_full`, skips entries with only recent events.
+        Unless `in_full` is set, it skips entries whose missing events are so recent that their push may still arrive.
         """
         if in_full:
             return self._session(shard, theirs, wants_back=not is_back and not theirs.issubset(shard.applied))

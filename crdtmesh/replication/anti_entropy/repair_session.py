@@ -32,8 +32,9 @@ from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
 
-# If an entry's estimated size exceeds this, the entry is encoded to measure it. That is too slow for a large entry, so
-# its estimate (an upper bound) is used unless the estimate exceeds the message limit.
+# To fill a chunk, the session needs each entry's size. Estimates are upper bounds, so an entry estimated above this
+# size is encoded to measure it. For a large entry that is too slow, so it is measured only if its estimate exceeds the
+# message limit.
 _MEASURED_ABOVE_BYTES: Final = 4096
 
 _RUN_BYTES: Final = 8
@@ -161,11 +162,11 @@ class RepairSession:
         return self._next_chunk
 
     def _refresh(self) -> None:
-        """Adds the dots that this replica has learned since the last chunk, so that contexts match the current entries.
+        """Updates the causal contexts for the next chunk with the dots that arrived since the previous chunk.
 
-        The base is updated too, because this replica may meanwhile have received and superseded events that the peer
-        has applied (scenario `removal_learnt_between_chunks`). The peer's old applied set remains a valid base, because
-        applied sets only grow.
+        The shared `base` is updated too: this replica may meanwhile have learned of, and removed, a dot that the peer
+        has applied (scenario `removal_learnt_between_chunks`). The applied set that the peer reported at the start is
+        still safe to use, because applied sets only grow.
         """
         self._base = self.shard.known.intersection(self.theirs)
         for first, last in self.shard.known.difference(self._seen).intervals():
@@ -272,7 +273,8 @@ class RepairSession:
 
     def _entry(self, number: int) -> Entry:
         entry = self.shard.entries.peek(number)
-        # The entry exists: either this repair step just found it, or it has dots above the trim point.
+        # The entry exists: it was either just found, or it still has dots in the index, and such entries are never
+        # dropped.
         assert entry is not None
         return entry
 
@@ -287,7 +289,10 @@ class RepairSession:
         return EntryState(entry.name, entry.data_type, store, *self._own_dots(number))
 
     def _own_dots(self, number: int) -> tuple[CausalContext, CausalContext]:
-        """Returns two sets: the entry's dots that the peer lacks, and which of these dots are unapplied here too."""
+        """Returns the entry's dots that the peer lacks, and the subset of them that this replica has not applied.
+
+        A dot is known but not applied if this replica saw it only in the causal context of another event.
+        """
         shard = self.shard
         context = CausalContext(shard.table)
         unapplied = CausalContext(shard.table)

@@ -41,7 +41,8 @@ class Stream:
     def may_send(self, bytes_max: int) -> bool:
         """Returns True if there is a chunk to send and the window allows it.
 
-        A full window blocks sending only while an ACK is pending, because otherwise nothing would reopen it.
+        The window limits the unacknowledged bytes. It is ignored if no chunk in flight asked for an ACK, because then
+        no ACK would come to reopen it.
         """
         if not self.sessions or self.draft is not None:
             return False

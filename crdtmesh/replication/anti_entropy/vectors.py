@@ -19,7 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.anti_entropy.messages import MARK_BYTES, Changes
 
-# Limit on the interval bounds in one cache, at 8 to 40 bytes each: enough for 30 peers, 16 shards and 250 replica ids.
+# Limit on the size of one cache, counted in the start and end points of its dot ranges, at 8 to 40 bytes each. It is
+# enough for 30 peers, 16 shards and 250 replica ids.
 REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 

@@ -86,7 +86,7 @@ def read_response(reader: Reader) -> Response:
     fingerprint, own_replica_id = reader.binary(), reader.binary()
     value = values.decode(reader.value())
     if key.type_name == REGISTER_TYPE:
-        value = plain(value)  # nodes of commit afffa618 send the stored representation
+        value = plain(value)  # older nodes send the value with its internal tags
     writers = tuple(_read_writer(reader) for _ in range(reader.integer(WRITERS_MAX)))
     if len(fingerprint) not in (0, FINGERPRINT_BYTES) or len(own_replica_id) != REPLICA_ID_BYTES:
         raise CodecError("expected a fingerprint and a replica id")

@@ -71,7 +71,9 @@ ShardName = tuple[str, int]
 
 
 class PeersRow(NamedTuple):
-    """The row that stores node names, separated by zero bytes. Commit a01a7e5 understands only the first name.
+    """The stored row that records whether this disk has caught up, and which peers may be about to become voters.
+
+    It holds node names separated by zero bytes. Commit a01a7e5 understands only the first name.
 
     Attributes:
         reconciled_node: this node's name, once it has caught up with a peer using this disk. Empty until then.
@@ -92,10 +94,12 @@ class PeersRow(NamedTuple):
         return cls(node, frozenset(unlisted))
 
 
-# A row above this size stays cached until the fingerprints have used it too, because encoding it is slow.
+# An encoded row above this size stays cached until the entry's fingerprint has been computed from it, because encoding
+# it a second time would be slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# Weights for `counted_bytes`: an event counts as at most _EVENT_BYTES, and a row as at least an eighth of its size.
+# Weights that approximate a log row's replay time (`counted_bytes`): each event counts as at most _EVENT_BYTES, but a
+# row counts as at least 1/_LENGTH_PART of its size.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 
@@ -197,7 +201,7 @@ class Checkpoints:
                 self._awaited.append((shard, row))
                 continue
             encoded += shard.entries.packed(number) is None
-            # No records if the entry was dropped in the meantime. `_finish` deletes its row.
+            # This yields nothing if the entry was dropped since the checkpoint began. `_finish` then deletes its row.
             for record in _dirty_records(shard, number, self._shards):
                 size += len(record.data or b"")
                 yield record
@@ -211,7 +215,7 @@ class Checkpoints:
                 continue  # the entry was dropped in the meantime; `_finish` deletes its row
             if not row.data or entry.row is row.data:  # the thread failed, or the row is current
                 yield from entry_records(shard, entry, self._shards)
-            else:  # later changes of the entry are in the log
+            else:  # the entry changed after it was copied; the older row is safe, because the log has the changes
                 yield StateRecord(_row_key(ENTRY_KIND, shard, self._shards, entry.number), row.data)
 
     def _finish(self) -> Iterator[Record]:
@@ -233,7 +237,7 @@ class Checkpoints:
         return self._written.get((mark.shard.system, mark.shard.number)) == mark[1:]
 
     def _entry_records(self, shard: Shard) -> Iterator[Record]:
-        """Yields the records that the slices omit: deletions for dropped entries, and rows for recreated entries."""
+        """Yields a checkpoint's last entry records: deletions of dropped entries, and rows of recreated ones."""
         for number in shard.entries.dropped:
             yield StateRecord(_row_key(ENTRY_KIND, shard, self._shards, number), None)
             yield from _piece_records(shard, number, {}, self._shards)
@@ -243,12 +247,13 @@ class Checkpoints:
         shard.entries.settle()
 
     def _index_records(self, mark: _Mark) -> Iterator[Record]:
-        """Yields rows for the ranges indexed since the last checkpoint, or for the whole index after a trim."""
+        """Yields the index rows to write: the dot ranges added since the last checkpoint, or all after a trim."""
         shard = mark.shard
         name = shard.system, shard.number
         rows = self._index_rows.get(name, 0)
         before = self._written.get(name)
-        # Trimming renumbers the multi-key events, so write all of them then. Overlap with the log is harmless.
+        # A trim during the checkpoint shifts the positions in the list of multi-key events, so the captured count is no
+        # longer valid and the whole list is written. Writing events that are also in the log is harmless.
         spans = mark.spans if mark.trims == shard.trims else len(shard.spans)
         if before is None or before.trims != shard.trims:
             new, new_spans, count = mark.known, shard.spans.between(0, spans), 0
@@ -291,7 +296,10 @@ def clock_record(bound_ms: int) -> StateRecord:
 
 
 def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateRecord]:
-    """Yields the row of an entry, and records for its added and removed pieces. Also updates `entry.size_bytes`."""
+    """Yields the records that store an entry, and updates `entry.size_bytes`.
+
+    These are its row and, for a Yjs document, the added and deleted rows of its large pieces.
+    """
     large = large_pieces(entry)
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
     data = entry.row or write_row(entry.name, entry.data_type, store, shard.table)
@@ -350,7 +358,8 @@ def index_record(
     """Returns an index row: dot ranges with their entry numbers, followed by the ranges of multi-key events."""
     writer = Writer(shard.table)
     place = writer.place
-    # There can be one range per update since the last checkpoint, and this blocks the loop, so pack them in one call.
+    # There can be one range per update since the last checkpoint, and encoding them blocks the event loop. They are
+    # therefore collected in one list and packed with a single call.
     numbers = [len(runs)]
     for first, last, number in runs:
         numbers += (place(first >> DOT_BITS), first & N_MAX, last & N_MAX, number)

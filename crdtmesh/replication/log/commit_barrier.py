@@ -81,7 +81,7 @@ class CommitBarrier:
         self._open.records.append(record)
 
     def expect(self) -> None:
-        """Like `record`, for a record that will be added before the open group is closed."""
+        """Makes later tickets and messages wait for the open group, whose record will be added before it is closed."""
         self._latest = self._open
         self.is_open_awaited = True
 
@@ -126,7 +126,8 @@ class CommitBarrier:
         done: list[Group] = []
         while self._pending and self._pending[0].seq <= seq:
             done.append(self._pending.popleft())
-        # If the open group is awaited it must stay so, even if its records are only announced by `expect`.
+        # If new tickets wait for the open group, leave it so. The group may look empty, because `expect` announces
+        # records that are added later.
         if done and self._latest is not self._open:
             self._latest = self._pending[-1] if self._pending else None
         return done

@@ -29,7 +29,7 @@ KEY_MARKS: Final[Mapping[str, int]] = {
     f"{SEPARATOR}cron{SEPARATOR}": 5,
     f"{SEPARATOR}part{SEPARATOR}": 6,
 }
-"""The format needed if a key contains this marker. Each marker includes `SEPARATOR`, so users' keys never match."""
+"""Maps a marker in a key to the store format that the key needs. Users' keys lack `SEPARATOR` and never match."""
 
 STATE_TAGS: Final[Mapping[str, int]] = {
     EVENTS_TAG: 5,
@@ -37,16 +37,16 @@ STATE_TAGS: Final[Mapping[str, int]] = {
     ROWS_TAG: 6,
     PINS_TAG: 6,
 }
-"""The format needed if an opaque state has this tag."""
+"""Maps a tag of an opaque actor state to the store format that such a state needs."""
 
 STATE_URLS: Final[Mapping[str, int]] = {
     LINEARIZABLE_URL: 3,
 }
-"""The format needed if an opaque state has this type URL."""
+"""Maps the type URL of a register's value to the store format that such a value needs."""
 
 
 class FormatTracker:
-    """Adds one `RequireFormat` record per format and run. The store ignores a format that it already has.
+    """Raises the store's format version when an entry needs a newer format, once per version and process.
 
     Args:
         add_record: adds a record to the open commit group.
@@ -55,7 +55,8 @@ class FormatTracker:
     def __init__(self, add_record: Callable[[Record], None]) -> None:
         self._add_record: Final = add_record
         self._required = FORMAT_FIRST
-        # The tags and URLs of later formats, encoded. A value is decoded only if it contains one of them.
+        # The encoded tags and type URLs that would raise the format further. To save time, a value is decoded and
+        # checked only if its bytes contain one of them.
         self._candidates = _names_above(FORMAT_FIRST)
 
     def require(self, version: int) -> None:

@@ -22,7 +22,8 @@ from crdtmesh.replication.push.fragments import WHOLE, Assembler, MalformedFragm
 # Larger pushes are not compressed. They gain little, because they are mostly new data or coalesced events.
 COMPRESSED_BYTES_MAX: Final = 2048
 
-# Enough for one reference per frequent kind of update. A peer can make us store at most 64 KiB.
+# Earlier pushes kept per peer as a base for compression: enough for one per frequent kind of update. With
+# COMPRESSED_BYTES_MAX, a peer can make this node store at most 64 KiB.
 REFERENCES_MAX: Final = 32
 
 _NAME_BYTES: Final = 4
@@ -83,9 +84,11 @@ class Compressor:
     """Compresses pushes against reference pushes, and tracks which references each peer has."""
 
     def __init__(self) -> None:
-        # The references of each peer that accepts compression, in LRU order. Not all peers get the same pushes.
+        # For each peer that accepts compression, the reference pushes that it holds, in LRU order. They are tracked per
+        # peer because not all peers get the same pushes.
         self._held: dict[str, dict[bytes, _ReferencePush]] = {}
-        # All references by hash in LRU order, and the hash of the newest reference of each shape.
+        # All reference pushes by hash, in LRU order, and the hash of the newest reference push for each shape (header,
+        # replica ids and item count).
         self._references: dict[bytes, _ReferencePush] = {}
         self._by_shape: dict[_Shape, bytes] = {}
 

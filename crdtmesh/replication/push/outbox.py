@@ -22,7 +22,8 @@ from crdtmesh.replication.push.compression import Compressor
 from crdtmesh.replication.push.fragments import split
 from crdtmesh.replication.state.events import EntryName, Event, KeyDelta
 
-# Limit on the events coalesced into one: enough to remove their overhead, and about a fifth of a frame.
+# Limit on the events of one key that are merged into one event. This many make the overhead per event negligible, and
+# fill about a fifth of a PUSH message.
 _JOINED_MAX: Final = 512
 
 # Initial estimate of an event's encoded size. It is then replaced by a moving average of measured sizes.
@@ -39,8 +40,8 @@ def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
         events: events of one shard and replica id, ordered by dot.
 
     Returns:
-        Events with the same effect, ordered by first dot. To stay atomic, a multi-key event is never merged. It also
-        separates the earlier events of its keys from the later events.
+        Events with the same effect, ordered by first dot. A multi-key event is never merged, so that it stays atomic.
+        Nor are a key's events merged across a multi-key event that changes the key.
 
     Complexity: O(deltas).
     """
@@ -226,7 +227,11 @@ class Outbox:
 
     @property
     def due_ns(self) -> int | None:
-        """When the driver must be woken to send batched pushes, unless it wakes earlier. None if nothing is queued."""
+        """When the driver must wake to send the batched pushes, or None if nothing is queued.
+
+        This is one batch interval after they become due, because a busy driver usually sends them earlier without a
+        timer.
+        """
         return self._left_ns + 2 * self._batch_ns if self._payloads else None
 
     def take(self, now_ns: int) -> list[Outgoing]:

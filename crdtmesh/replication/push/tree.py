@@ -28,11 +28,12 @@ from crdtmesh.replication.task_kinds import Timer, TimerKey, Timers
 # A batch of this size is forwarded before the interval ends.
 _BATCH_BYTES_MAX: Final = 256 * 1024
 
-# Batches with more events than this are never split into single-event pushes for compression.
+# A batch with at most this many events may be sent as one push per event, which compresses better (`Relay.pushes`).
 _SEPARATE_MAX: Final = 32
 
-# Limit on the interval bounds (64 KiB) in the set of pushed dots, not counting two per replica id. Events that arrive
-# by repair leave gaps in that set. Above the limit, the gaps are marked as pushed.
+# Limit on the size (64 KiB) of the set of dots that were already forwarded, counted in start and end points of ranges,
+# beyond two per replica id. Events that arrive by repair leave gaps in that set. Above the limit the gaps are filled,
+# so a late push of such an event is not forwarded.
 _BOUNDS_MAX: Final = 2048
 
 
@@ -75,8 +76,8 @@ class RelayBatch:
     def for_peer(self, system: System, peer: str) -> list[tuple[int, Event]]:
         """Returns the events of a system to send to a peer, ordered by shard and dot.
 
-        Only local events are coalesced. Between two remote events there may be a third that arrived by a repair, and
-        the coalesced event would claim its dot without containing it.
+        Only this node's own events are merged. Another node's events may have a gap, where an event arrived by repair
+        instead of by push, and a merged event would claim the gap's dot without its data.
         """
         events = [
             (shard, event)
@@ -109,7 +110,8 @@ class Relay:
         # The dots that were pushed to or issued by this node, by system and shard. The applied set cannot be used: an
         # event that first arrived by a repair must still be forwarded, or downstream nodes would not get it.
         self._passed: dict[tuple[str, int], CausalContext] = {}
-        # The replica ids of the events in the previous batch, by peer and system.
+        # The replica ids of the events in the previous batch, by peer and system. A batch with the same writers
+        # compresses well as one message.
         self._latest: dict[str, dict[str, list[int]]] = {}
 
     def neighbours(self, peers: Iterable[str]) -> list[str]:

@@ -32,7 +32,7 @@ class BallotSelection:
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
         """Chooses the first ballot of a prepare, promises it locally, and returns it.
 
-        `ballot` is reused unless it is `NO_BALLOT` or a known ballot has preempted it.
+        Returns `ballot` itself unless it is `NO_BALLOT`, or `above` or a local promise has overruled it.
         """
         highest = max(above, self._promises.of(key))
         if ballot == NO_BALLOT or not (ballot == highest or ballot.preempts(highest)):
@@ -59,7 +59,7 @@ class BallotSelection:
         return self._rng.randrange(1, _PAUSE_NS << min(read.refusals, _PAUSE_DOUBLINGS))
 
     def apply_own_promises(self, batch: Batch) -> None:
-        """Marks a batch's claims as refused by this node if it has promised a higher ballot for their entries."""
+        """Records this node's own refusal for each write in a batch whose ballot is below its own promise."""
         for claim in batch.claims:
             if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:
                 batch.refused.setdefault(claim, {})[self._kernel.node] = None

@@ -48,7 +48,10 @@ _STAMPS: Final = STAMPS_TAG.encode()
 
 
 class _BootstrapRecord(NamedTuple):
-    """The bootstrap record: the first voter, its age (`BootstrapStatus.step`) and its disk tag. Empty if unknown."""
+    """The replicated record of how a mesh began: its first voter, how long it ran alone, and a tag of its disk.
+
+    `step` encodes the time as in `BootstrapStatus.step`. All fields are empty if the record is unknown.
+    """
 
     first_voter: str = ""
     step: int = 0
@@ -56,7 +59,7 @@ class _BootstrapRecord(NamedTuple):
 
 
 class Bootstrap:
-    """Bootstraps a mesh, and dissolves it when this node yields.
+    """Creates a mesh with this node as its only voter, and dissolves that mesh if the node must join another.
 
     Args:
         updates: used to write the bootstrap record and the voter lists.
@@ -79,13 +82,14 @@ class Bootstrap:
         if not voters or self._recovery.is_no_majority:
             return NEW
         record = self._read_record()
-        # Without a bootstrap record, a single name may be just the part of a longer list that has arrived so far.
+        # A list with one name proves a single-node mesh only if the bootstrap record names the same node. Otherwise the
+        # rest of a longer list may not have arrived yet.
         is_single = voters == {record.first_voter} and record.step < SEVERAL
         return single_node_status(*record) if is_single else BootstrapStatus()
 
     @property
     def is_sole_voter(self) -> bool:
-        """Whether this node is the only voter, and therefore decides whether its mesh yields."""
+        """Whether this node is the only voter. Only such a node may dissolve its mesh to join another."""
         return self._voters.of(MESH_SYSTEM) == {self._kernel.node}
 
     @property
@@ -105,7 +109,7 @@ class Bootstrap:
         self.loaded()
 
     def loaded(self) -> None:
-        """Schedules the next `grow_older` call if this node is the sole voter."""
+        """Arms the timer that records the mesh's growing age (`grow_older`), if this node is the only voter."""
         record = self._read_record()
         if record.first_voter and record.step < LONG_STEP and self.is_sole_voter:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
@@ -118,7 +122,9 @@ class Bootstrap:
             self.loaded()
 
     def follow(self) -> None:
-        """Records that the mesh has had several voters, so that it never yields even if only one voter remains.
+        """Updates the bootstrap record after a change of the voter list.
+
+        Once a mesh has had several voters, the record says so, and the mesh never dissolves to join another.
 
         A mesh that an older release bootstrapped has no bootstrap record, so one of its voters writes the record here.
         """
@@ -198,7 +204,7 @@ class Bootstrap:
         return False
 
     def _write(self, update: Update, entry: Entry | None = None) -> None:
-        """Applies an update in the same way as a peer's update: even if a turn has the entry open."""
+        """Applies an update even if a running turn has the entry's snapshot open, as an update from a peer would."""
         snapshot = None if entry is None else entry.open_snapshot
         if entry is not None:
             entry.open_snapshot = None

@@ -17,19 +17,20 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 SEVERAL: Final = 64
-"""The `step` of a mesh that has had several voters."""
+"""The value of `BootstrapStatus.step` for a mesh that has had several voters. It exceeds every real age."""
 
 LONG_STEP: Final = 25
-"""The `step` of a single-node mesh that has no bootstrap record, for example because an older release created it.
+"""The greatest age (`BootstrapStatus.step`) of a single-node mesh: 2**25 s, about a year.
 
-2**25 s is about a year.
+It is also assumed if the mesh has no bootstrap record, for example because an older release created it.
 """
 
 _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# Limit on `first_voter`, so that the whole capability, with its prefix, step and separator, fits in 32 bytes.
+# Limit on `first_voter`. The status is sent as a capability string in a link's hello, which may have 32 bytes including
+# the prefix, the step and a separator.
 _FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8
@@ -53,7 +54,11 @@ class BootstrapStatus(NamedTuple):
         return self.step < 0
 
     def yields_to(self, other: "BootstrapStatus") -> bool:
-        """Returns whether this mesh must yield to the other mesh. If their steps are equal, the lower name wins."""
+        """Returns whether this mesh must dissolve and join the other mesh.
+
+        A single-node mesh joins a multi-node mesh, or a single-node mesh that has run for longer. At equal age, the
+        mesh whose first voter has the lower name stays.
+        """
         if self.is_new or other.is_new or self.step == SEVERAL or self.first_voter == other.first_voter:
             return False
         return self.step < other.step or (self.step == other.step and self.first_voter > other.first_voter)
@@ -70,7 +75,7 @@ NEW: Final = BootstrapStatus(-1)
 """The status of a node that belongs to no mesh and may bootstrap one."""
 
 INVITED: Final = BootstrapStatus(-2)
-"""The status of a node that waits for the node that invited it."""
+"""The status of a node that was invited to a mesh and has not joined it yet. It must not create its own mesh."""
 
 
 def single_node_status(name: str, step: int, disk_tag: str) -> BootstrapStatus:

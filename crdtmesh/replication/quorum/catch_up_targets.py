@@ -9,7 +9,10 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class CatchUpTargets:
-    """One peer's response to a TELL: its applied sets, the INHERIT parts received, and its voter status."""
+    """What one peer reported in response to a catch-up request (TELL).
+
+    This is its applied sets, the parts of its promises (INHERIT messages) that have arrived, and its voter status.
+    """
 
     __slots__ = ("_missing", "by_system", "is_complete", "parts", "status")
 
@@ -29,7 +32,8 @@ class CatchUpTargets:
     def are_reached(self) -> bool:
         """Whether the response is complete and this node has applied all events in it.
 
-        This is checked after every input during a catch-up, so the target that was unreached last time comes first.
+        This runs after every input during a catch-up. To fail fast, it first checks the shard that was behind last
+        time.
         """
         if not self.is_complete:
             return False

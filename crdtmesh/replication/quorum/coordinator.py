@@ -50,18 +50,20 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
-# A request is widened to all voters after its timeout divided by this number.
+# A request first goes only to as many voters as its level needs. After 1/WIDEN_PART of its timeout it is *widened*:
+# sent to all voters.
 WIDEN_PART: Final = 5
 
-# Upper bound of the delay before widening. It is needed because a call may have a timeout of an hour, and a voter
-# reports missing events only after widening. The value is far above an intercontinental round trip.
+# Limit on the wait before a request is sent to all voters. Without it, a call with a timeout of an hour would wait 12
+# minutes for one slow voter. The value is far above an intercontinental round trip.
 WIDEN_NS_MAX: Final = 2_000_000_000
 
-# Delay before a read is repeated after the voter list has changed. The change reaches all voters in about 30 ms. Until
-# then a voter drops requests about systems that it does not know.
+# Delay before a read is repeated after the voter list has changed. It gives the change time to reach all voters (about
+# 30 ms). Until then a voter may drop the request, if it does not know the request's system.
 LIST_PROPAGATION_NS: Final = 100_000_000
 
-# Size of the random first request number. It leaves half of the range for incrementing.
+# Bits of the random number at which request numbers start in each run, so that late responses to an earlier run are
+# ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS: Final = 58
 
 
@@ -95,16 +97,16 @@ class Coordinator:
         self._recovery = recovery
         self._ballots = BallotSelection(kernel, voters, promises, rng=rng)
         self._next = rng.getrandbits(_RANDOM_BITS)
-        # Batches that the next flush will send. The key is (shard, whether the batch has claims, whether the claims are
-        # for `NO_BALLOT`).
+        # The write batches that the next flush will send. Writes share a batch if they agree in shard, in whether they
+        # name ballots (claims), and in whether these ballots are `NO_BALLOT`.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         self._batches: dict[int, Batch] = {}
         self._reads: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
         self._choice = VoterSelection(kernel, voters, recovery)
         self._sender = RequestSender(kernel)
-        # Snapshot that `_follow_voters` uses to detect changes. For each system that has had a request, it holds the
-        # voters and whether this node counted toward quorum.
+        # For each system that has had a request: its voters, and whether this node counted toward quorum, at the last
+        # check. `_follow_voters` compares these with the current values.
         self._voter_views: dict[str, tuple[frozenset[str], bool]] = {}
 
     # --- commands
@@ -120,7 +122,11 @@ class Coordinator:
         now_ns: int,
         claims: tuple[quorum_wire.Claim, ...] = (),
     ) -> None:
-        """Waits until enough voters for the level have the events on disk and have accepted all of the claims."""
+        """Starts a quorum write, which completes when enough voters for the level have the events on disk.
+
+        `claims` name the ballot under which each entry was written. Voters that have promised a higher ballot do not
+        count.
+        """
         self._watch(shard.system)
         widen_ns = now_ns + min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX)
         has_no_ballot = bool(claims) and claims[0].ballot == NO_BALLOT
@@ -178,7 +184,7 @@ class Coordinator:
         self._check_responses(read)
 
     def next_number(self) -> int:
-        """Returns an unused request number under the present voter list."""
+        """Returns an unused request number. It embeds the id of the current voter list, which voters check."""
         return self._number()
 
     # --- responses from voters
@@ -192,7 +198,7 @@ class Coordinator:
             self._complete_ready(batch)
 
     def on_accepted(self, peer: str, accepted: quorum_wire.Accepted) -> None:
-        """Handles ACCEPTED: a voter has the events of a batch, and accepts all claims except those that it lists."""
+        """Handles ACCEPTED: a voter has a batch's events on disk, and lists the writes whose ballots it refuses."""
         self._choice.answered(peer)
         batch = self._batches.get(accepted.number)
         if batch is None or peer not in batch.asked or not batch.claims:
@@ -203,15 +209,15 @@ class Coordinator:
             if index < len(claims):
                 batch.refused.setdefault(claims[index], {})[peer] = None
         if accepted.refused:
-            batch.widen_ns = None  # the remaining voters may still form a quorum
+            batch.widen_ns = None  # ask all voters now, because those not yet asked may still form a quorum
             self._ask(batch)
         self._complete_ready(batch)
 
     def on_refused(self, peer: str, refused: quorum_wire.Refused) -> None:
         """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
 
-        A refused batch without a ballot is sent again as ACCEPT, to learn which claims the voter refuses. For a range
-        read the message is not a refusal, but carries the voter's wall clock.
+        A batch that was written without a ballot is sent again as ACCEPT, to learn which of its entries the voter
+        refuses. In response to a range read, the message is no refusal: it only carries the voter's wall clock.
         """
         self._choice.answered(peer)
         batch, read = self._batches.get(refused.number), self._reads.get(refused.number)
@@ -290,7 +296,7 @@ class Coordinator:
             read.asked.pop(peer, None)
             self._ask_for_entry(read)
 
-    # --- verbs
+    # --- driving the core
 
     def end_claims(self) -> None:
         """Ends all writes under a ballot with `LevelTimeout`, because this node is leaving its mesh."""
@@ -329,7 +335,7 @@ class Coordinator:
             self._follow_voters()
 
     def on_due(self, number: int, *, now_ns: int) -> None:
-        """Handles a request's timer: widens or repeats the request, and times out calls past their deadline."""
+        """Handles a request's timer: sends the request to all voters or again, and times out overdue calls."""
         batch, read = self._batches.get(number), self._reads.get(number)
         if batch is not None:
             self._tick_batch(batch, now_ns)
@@ -350,17 +356,19 @@ class Coordinator:
 
     def _begin(self, batch: Batch) -> None:
         self._batches[batch.number] = batch
-        for waiter in batch.waiters:  # the timer may have fired before the batch was registered
+        # arm the timer again, because it may have fired while the batch was not registered
+        for waiter in batch.waiters:
             self._at(waiter.deadline_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
-            # This also runs for a restarted batch, because this node may have promised a higher ballot meanwhile.
+            # A batch that is restarted under a new voter list comes here again. This node's own promises are then
+            # checked again, because it may have promised a higher ballot meanwhile.
             self.own_committed(batch.number)
         else:
             self._kernel.wait(OwnCopy(batch.number))
 
     def _ask(self, batch: Batch) -> None:
-        """Sends a batch to as many more voters as its level needs, or to all voters once it has been widened."""
+        """Sends a batch to as many more voters as its level needs, or to all voters once it is overdue (widened)."""
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
@@ -413,7 +421,8 @@ class Coordinator:
 
     def _register(self, read: QuorumRead) -> None:
         self._reads[read.number] = read
-        self._kernel.due.add(FlushStep.COORDINATOR)  # `_voter_views` is not updated while no request is open
+        # the voters may have changed while no request was open, so have the next flush check
+        self._kernel.due.add(FlushStep.COORDINATOR)
         self._at(read.due_ns, read.number)
 
     def _ask_for_entry(self, read: QuorumRead) -> None:
@@ -427,7 +436,10 @@ class Coordinator:
             self._sender.read(peer, read)
 
     def _check_responses(self, read: QuorumRead) -> None:
-        """Starts the write-back, or completes a prepare, once enough voters have sent their states."""
+        """Moves a read to its next phase once enough voters have sent their states.
+
+        A plain read then repairs the stale voters (write-back). A Paxos prepare is complete.
+        """
         if read.resume_ns is not None:
             return
         voters = self._voters.of(read.key.system)

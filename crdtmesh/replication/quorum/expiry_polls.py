@@ -15,8 +15,8 @@ has applied.
 Each response includes the voter's wall clock. An entry that is still live by any voter's clock stays held, so a single
 fast clock removes nothing. An unreachable voter or a slow clock delays the removal by at most `expiry_wait_ms_max`, and
 then the median clock decides. If memory is short, entries are removed without waiting. A node also unhides an entry
-that is still live by the median clock, because a local write would otherwise treat the entry as gone. Driven by
-`ExpiryRemoval`.
+that is still live by the median clock, because a local write would otherwise treat the entry as gone. `ExpiryRemoval`
+drives this module.
 """
 
 from typing import Final, NamedTuple
@@ -28,10 +28,16 @@ from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, TAKEOVER_MS, Expiry
 
 POLL_INTERVAL_MS: Final = 2_000
-"""Minimum interval between polls of a shard. A poll costs about 20 bytes for each node run that ever wrote to it."""
+"""Minimum interval between polls of a shard.
+
+Polls are rationed because each carries the shard's applied set, about 20 bytes per replica id that ever wrote to it.
+"""
 
 POLL_AGAIN_MS: Final = 10_000
-"""Delay after a poll that did not reach all members. It lets anti-entropy deliver most of the missing events first."""
+"""Delay before a poll that did not reach all members is repeated.
+
+It gives anti-entropy time to deliver most of the events that the next poll would otherwise have to fetch.
+"""
 
 FIRST_POLL_MS: Final = 10_000
 """Delay from the node's start to the first poll.
@@ -40,7 +46,7 @@ It gives a node that was away, or that lost its disk, time to learn of the other
 """
 
 HURRY_MS: Final = 15_000
-"""How long entries are removed without a poll after memory was reported short."""
+"""For this long after a report of low memory, expired entries are removed without asking the other voters."""
 
 _MS_NS: Final = 1_000_000
 
@@ -51,7 +57,7 @@ ShardName = tuple[str, int]
 
 
 class Poll(NamedTuple):
-    """The commit ticket of a poll.
+    """Identifies a poll in flight: a read of one shard from all voters, made before expired entries are removed.
 
     Attributes:
         system, shard: the polled shard.
@@ -71,13 +77,13 @@ class _Held:
     __slots__ = ("confirmed_ms", "entries", "is_polled", "next_ms", "waits_ns")
 
     def __init__(self) -> None:
-        # For each entry, the time after which its poll must begin; in insertion order.
+        # For each entry, the earliest start time of a poll that can allow its removal. In insertion order.
         self.entries: dict[EntryKey, int] = {}
         # `confirmed_ms`: all members have confirmed the expiries up to this time. `next_ms`: the earliest start of the
         # next poll. Both use this node's wall clock.
         self.confirmed_ms = self.next_ms = 0
         self.is_polled = False
-        # Since when a member has been delaying a removal; None if no member is.
+        # Since when an unreachable member, or a member with a slow clock, has been delaying a removal; else None.
         self.waits_ns: int | None = None
 
 
@@ -106,7 +112,7 @@ class Polls:
         return sum(len(held.entries) for held in self._held.values())
 
     def allow(self, key: EntryKey, shard: int, since_ms: int, *, wall_ms: int) -> bool:
-        """Returns whether an expired entry may be removed now. If not, it is held and later returned to the queue.
+        """Returns whether an expired entry may be removed now. If not, it waits for a poll of all voters.
 
         Args:
             since_ms: only a poll that began at or after this time allows the removal.
@@ -145,7 +151,8 @@ class Polls:
         """
         held = self._held[poll.system, poll.shard]
         held.is_polled = False
-        # The read only counts responses, so a voter that joined meanwhile may have replaced an unreachable voter.
+        # The read succeeds with any N responses, where N is the number of voters at its start. If a voter has joined
+        # since, its response may have stood in for that of an unreachable voter, so the poll does not count.
         is_whole = error is None and self._quorum.voters.of(poll.system) <= poll.voters
         if is_whole:
             held.confirmed_ms = self._voters_ms(poll.system, poll.began_ms, by_all=True)
@@ -209,17 +216,17 @@ class Polls:
         held.next_ms = wall_ms + min(POLL_AGAIN_MS, self._kernel.options.expiry_wait_ms_max)
 
     def _voters_ms(self, system: str, wall_ms: int, *, by_all: bool = False) -> int:
-        """Returns `wall_ms` minus the lag of the median voter clock, or of the slowest clock if `by_all`.
+        """Converts a local wall-clock time to the time of the median voter, or of the slowest voter if `by_all`.
 
-        Only the part of the lag that exceeds `GRACE_MS` is subtracted.
+        The result is never later than `wall_ms`, and the first `GRACE_MS` of a voter's lag are ignored.
         """
         distances = sorted([0, *self._quorum.clocks_behind(system)])
         return wall_ms - max(0, distances[-1 if by_all else len(distances) // 2] - GRACE_MS)
 
     def _overdue_ms(self, system: str, held: _Held, wall_ms: int) -> int:
-        """Returns the cutoff for removal without a successful poll, or -1 if the wait limit has not been reached.
+        """Returns the time before which expired entries may be removed although no poll has reached all members.
 
-        The cutoff is the voters' median clock minus `expiry_wait_ms_max`.
+        It is the voters' median clock minus `expiry_wait_ms_max`. Returns -1 until the shard has waited that long.
         """
         wait_ms = self._kernel.options.expiry_wait_ms_max
         if held.waits_ns is None or self._kernel.now_ns < held.waits_ns + wait_ms * _MS_NS:
@@ -231,10 +238,10 @@ class Polls:
         self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= overdue_ms])
 
     def _release(self, held: _Held, keys: list[EntryKey]) -> None:
-        """Returns entries to the expiry queue.
+        """Puts expired entries that may now be removed back into the expiry queue.
 
-        If a member has delayed the removal, all nodes release their entries at about the same time. Each node therefore
-        adds a delay that depends on its rank.
+        If a member has delayed the removal, all nodes release their entries at about the same time. So that they do not
+        all write the same removal, each node adds a delay that depends on its position among the voters.
         """
         expiry, voters = self._expiry, self._quorum.voters
         for key in keys:

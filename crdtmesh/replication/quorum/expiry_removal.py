@@ -19,7 +19,7 @@ _PER_TICK_MAX: Final = 256
 
 
 class ExpiryRemoval:
-    """Hides expired entries, and removes them after a delay that depends on this node's rank.
+    """Hides expired entries and removes them. Voters wait for different times, so usually only one removes an entry.
 
     Args:
         expiry: knows when entries expire.

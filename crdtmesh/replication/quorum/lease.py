@@ -33,13 +33,16 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import NEVER_NS, FlushStep, Timer
 
 FRESH_NS: Final = 2_000_000_000
-"""How long a voter's answer stays valid, measured from the request. Declaring a member dead takes at least 5 s."""
+"""How long a voter's answer to a renewal supports the lease, measured from when the request was sent.
+
+It is well below the 5 s that peers need at least to declare this node dead and take over its work.
+"""
 
 RENEW_NS: Final = 500_000_000
 """Interval between renewals. The lease stays valid as long as a round trip takes less than 1.5 s."""
 
 GRACE_NS: Final = 10_000_000_000
-"""How long a node waits for a majority before it runs any work without a majority.
+"""How long a node without a majority waits before it starts durable work anyway (see `LeaseState`).
 
 The wait begins when the node starts or loses its majority.
 """
@@ -47,7 +50,8 @@ The wait begins when the node starts or loses its majority.
 WANTED_NS: Final = 60_000_000_000
 """How long the lease is renewed after `want`."""
 
-# The request names a system without entries, so that both messages stay small and voters do not queue it.
+# A renewal is a read of an empty range in this system, which has no entries. Request and response are therefore small,
+# and a voter that cannot answer at once drops the request instead of queuing it.
 _SYSTEM: Final = "_lease"
 _EMPTY_RANGE: Final = EntryName("\x1f", "")
 
@@ -56,13 +60,13 @@ class LeaseState(enum.Enum):
     """Which durable work a node may start."""
 
     WAITING = enum.auto()
-    """No work: the node is catching up, or its grace period is running."""
+    """No durable work may start: the node is catching up, or has lacked a majority for less than `GRACE_NS`."""
     CURRENT = enum.auto()
-    """The work that this node owns."""
+    """The node has a majority and has caught up with it, so it may start the durable work that it owns."""
     ISOLATED = enum.auto()
-    """Only work that was submitted at this node, because the node has had no majority for the grace period."""
+    """The node has had no majority for `GRACE_NS`. It may start only the work that was submitted at this node."""
     SURVIVOR = enum.auto()
-    """All open work, because the mesh has exactly two voters and the other has been missing for the grace period."""
+    """The mesh has exactly two voters, and the other has been missing for `GRACE_NS`. All open work may start."""
 
 
 class Lease:
@@ -124,7 +128,8 @@ class Lease:
     def want(self, now_ns: int) -> None:
         """Renews the lease for the next `WANTED_NS`."""
         if not self._is_wanted(now_ns):
-            # The lease was not being renewed, so a missing link is the only sign that the majority was lost earlier.
+            # Decide since when this node has lacked a majority. No renewals were sent while the lease was unused, so go
+            # by the links: if too few voters are linked, the majority was lost when the last link went down.
             linked = len(self.voters.intersection(self._kernel.outbox.peers)) + (self._kernel.node in self.voters)
             self._lost_ns = now_ns if linked >= self.majority else self._unlinked_ns
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
@@ -168,7 +173,7 @@ class Lease:
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """Records that a peer has sent all of its catch-up targets."""
+        """Handles TOLD: a peer has finished listing the events that this node must fetch to catch up with it."""
         if (targets := self._targets(peer, told.number)) is not None:
             targets.end(told.marks)
 
@@ -224,7 +229,11 @@ class Lease:
         self.clock.follow(voters, is_voter=self._kernel.node in voters, now_ns=self._kernel.now_ns)
 
     def _notice_expiry(self) -> None:
-        """Ends an expired lease. The grace period starts now, because this process may just have been paused."""
+        """Ends the lease if it has expired.
+
+        The wait for a majority (`GRACE_NS`) counts from now and not from the expiry, because this process may have been
+        paused and has not yet tried to renew.
+        """
         if self._has_majority and self.until_ns <= self._kernel.now_ns:
             self._has_majority, self._lost_ns = False, self._kernel.now_ns
             self.state, self.since_ns = LeaseState.WAITING, self._kernel.now_ns
@@ -284,7 +293,11 @@ class Lease:
             self._kernel.due.add(FlushStep.LEASE)
 
     def _may_be_asked(self, peer: str) -> bool:
-        """Returns False for a voter that does not answer renewals, because it may have an empty disk."""
+        """Returns whether catching up with a peer would prove anything.
+
+        It does not for a voter that has not answered a recent renewal, because that voter may have restarted with an
+        empty disk.
+        """
         asked_ns = self._answered.get(peer)
         return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)
 

@@ -45,7 +45,8 @@ from crdtmesh.replication.state.events import EntryName
 
 NUMBER_MAX: Final = (1 << 60) - 1
 
-# Flags a request number that contains a configuration id. Numbers without an id are below this bit.
+# This bit is set in a request number that embeds a configuration id (a hash of the requester's voter list). Numbers
+# without an id are smaller.
 _HAS_CONFIGURATION_ID: Final = 1 << 59
 _COUNTER_BITS: Final = 27
 _WITHOUT_BALLOT: Final = 1 << _COUNTER_BITS - 1
@@ -57,13 +58,13 @@ PROMISES_PER_MESSAGE_MAX: Final = 24_576
 # Messages in the response to a TELL: one MARK for each system, and one INHERIT for each part of the promises.
 _RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
-# Limit on the claims in one request. Each actor that wrote during a flush adds one claim, and the runtime limits its
-# calls to the same number.
+# Limit on the (entry, ballot) pairs in one ACCEPT. Each actor that wrote during a flush adds one pair, and the runtime
+# allows no more calls in flight than this.
 CLAIMS_MAX: Final = 65_536
 
 
 def request_number(configuration_id: int, counter: int, *, has_no_ballot: bool = False) -> int:
-    """Returns a request number made of a configuration id and the low bits of a counter.
+    """Returns a request number made of the voter list's hash (`configuration_id`) and the low bits of a counter.
 
     `has_no_ballot` marks a request that has no ballot, although other nodes may write its entry under a ballot. The
     flag is part of the number so that older voters, which do not know it, still respond.
@@ -92,7 +93,7 @@ def configuration_id_of(number: int) -> int | None:
 
 
 class Claim(NamedTuple):
-    """An entry of a shard, and the ballot under which it was written."""
+    """States that an entry was written under a ballot. A voter that has promised a higher ballot refuses the claim."""
 
     name: EntryName
     ballot: Ballot
@@ -101,7 +102,8 @@ class Claim(NamedTuple):
 class Confirm(NamedTuple):
     """Asks a voter to respond once it has applied these events of a shard and has them on disk.
 
-    With claims it is sent as ACCEPT, and the voter also reports the claims for which it has promised a higher ballot.
+    If the events were written under ballots (`claims`), it is sent as ACCEPT. The voter then also reports the entries
+    for which it has promised a higher ballot.
     """
 
     shard: int
@@ -142,21 +144,24 @@ class Has(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A node's applied sets for one system, by shard. The receiver uses them as catch-up targets."""
+    """A node's applied sets for one system, by shard. The receiver has caught up once it has applied these events."""
 
     number: int
     applied: tuple[tuple[int, CausalContext], ...]
 
 
 class VoterStatus(enum.IntEnum):
-    """Whether a voter counted toward quorum when it sent its catch-up targets."""
+    """Whether a voter counted toward quorum when it responded to a catch-up request (TELL)."""
 
     COUNTED = 0
     """The voter counts toward quorum."""
     UNCOUNTED = 1
     """The voter is still catching up."""
     WHOLE = 2
-    """The voter counts toward quorum. It caught up by fetching the events of all voters, because none counted."""
+    """The voter counts toward quorum, and has the events of *all* voters.
+
+    It fetched them because no voter counted toward quorum, for example after every node was restored from a backup.
+    """
 
 
 class Told(NamedTuple):
@@ -168,7 +173,10 @@ class Told(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """Reports the higher ballot that a voter has promised. For a range read, the counter is the voter's wall clock."""
+    """Reports the higher ballot that a voter has promised.
+
+    In response to a range read it is no refusal, and the ballot's counter carries the voter's wall clock instead.
+    """
 
     number: int
     ballot: Ballot

@@ -34,10 +34,12 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# Size of the random first request number. It leaves half of the range for incrementing.
+# Bits of the random number at which request numbers start in each run, so that late responses to an earlier run are
+# ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS = 58
 
-# Recovery, handoff and lease derive their request numbers from one random number. These bits keep the ranges apart.
+# Recovery, voter handoff and lease count their request numbers up from one random number. The handoff and the lease
+# each flip one of these bits in it, so that their numbers do not collide.
 _HANDOFF_BIT = 1 << 25
 _LEASE_BIT = 1 << 56
 
@@ -102,11 +104,12 @@ class Quorum:
             return
         assert shard is not None
         if run is None:
-            # The update changed nothing, but its result depends on all events of its entries.
+            # The update changed nothing, so it has no event of its own. Its result depends on the state that it saw, so
+            # the voters must confirm all events of its entries.
             numbers = [number for key in keys for number in asked_for(shard, key[1:], shard.applied)]
             events = events_of(shard, shard.applied, numbers)
-            # Include all trimmed events, because it is unknown which entries they touched. Normally every voter has
-            # them.
+            # The index no longer says which entries the trimmed events touched, so include all of them. This rarely
+            # delays the write, because normally every voter has them.
             events.update(shard.low)
         else:
             replica = shard.table.intern(run.replica_id)
@@ -203,7 +206,7 @@ class Quorum:
         self.coordinator.peer_down(peer)
         self.lease.peer_down(peer, now_ns=self._kernel.now_ns)
 
-    # --- peer messages; `follow` is called first. Other kinds go directly to `coordinator` and `recovery`.
+    # --- peer messages. `Receiver` calls `follow` first, and passes some kinds directly to `coordinator` or `recovery`.
 
     def on_request(self, source: str, request: quorum_wire.Request, system: System, _: wire.Frame) -> None:
         """Handles a peer's request to confirm events or to read an entry."""
@@ -232,7 +235,7 @@ class Quorum:
         self._handoff.on_inherit(source, inherit)
 
     def on_told(self, source: str, told: quorum_wire.Told) -> None:
-        """Handles TOLD: a peer has sent all of its MARK and INHERIT messages."""
+        """Handles TOLD, the last message of a peer's response to a catch-up request."""
         self.recovery.on_told(source, told)
         self._handoff.on_told(source, told)
         self.lease.on_told(source, told)
@@ -243,12 +246,12 @@ class Quorum:
         self.lease.on_answer(source, refused)
 
     def _shard_of(self, message: quorum_wire.AboutShard, system: System) -> Shard:
-        # A message that names no events must not create its system here.
+        # Register an unknown system only if the message names events of it. A mere read must not create a system.
         if quorum_wire.names_dots(message):
             self._kernel.systems.keep(system)
         return system.shard(message.shard)
 
-    # --- verbs
+    # --- driving the core
 
     def renew_lease(self) -> None:
         """Evaluates the lease under the present voter list."""
@@ -265,7 +268,7 @@ class Quorum:
         self.coordinator.follow()
 
     def on_due(self, number: int) -> None:
-        """Handles a request's timer: widens the request or times it out."""
+        """Handles a request's timer: sends the request to all voters or again, or times it out."""
         self.coordinator.on_due(number, now_ns=self._kernel.now_ns)
         self._handoff.on_due(number)
 

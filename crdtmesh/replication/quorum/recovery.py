@@ -15,8 +15,9 @@ To fetch a peer's events, the node asks for the peer's applied set of every shar
 has delivered these *catch-up targets*. `tests/property/voter_list_model.py` shows what fails without each rule.
 
 Sometimes *no* voter counts toward quorum, for example after all nodes were restored from backups. A node then needs the
-events of all other voters, because no better source exists. A node that has fetched them is called *whole*. While the
-voter list stays the same, the remaining nodes need only the events of one whole node.
+events of all other voters, because no better source exists. A node that has fetched them is called *complete*
+(`VoterStatus.WHOLE`). While the voter list stays the same, the remaining nodes need only the events of one complete
+node.
 
 A sole voter counts toward quorum immediately. When other voters appear, it catches up with them like a new node,
 because they may have been a separate mesh. A voter is *new* if it has never counted toward quorum on any disk. New
@@ -51,7 +52,8 @@ from crdtmesh.replication.updates import Updates
 # two running nodes that were given the same name by mistake from replacing each other's registration forever.
 REGISTRATIONS_MAX: Final = 64
 
-# Separates the request number of `UnknownVoters` from those of `Recovery`, which derive from the same random number.
+# Flipped in the request number of `UnknownVoters`, so that it differs from the numbers of `Recovery`. Both derive from
+# the same random number.
 _UNKNOWN_VOTERS_BIT: Final = 1 << 26
 
 
@@ -92,36 +94,40 @@ class Recovery:
         # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
         # node that crashes while catching up on an empty disk restarts with only part of the data.
         self._has_history = False
-        # Whether this node is new: it has never counted toward quorum, and it does not replace a lost disk.
+        # Whether this node is a first-time voter: it has never counted toward quorum, and does not replace a lost disk.
         self._is_new = False
         self._is_reconciled = False
-        # Whether this node has counted toward quorum only as the sole voter.
+        # Whether this node has counted toward quorum only while it was the only voter. If so, it must catch up like a
+        # new node when other voters appear.
         self._was_alone = False
         self._has_met = False
         self._times_registered = 0
-        # Responses to the current request. `_targets` holds the catch-up targets that are still being fetched. Once its
-        # targets are reached, a peer moves to `_reached` if it counts toward quorum, and otherwise to `_uncounted`.
-        # `_new` holds the peers that reported being new.
+        # The responses to the current catch-up request. `_targets` holds, by peer, the events that are still being
+        # fetched. Once they are applied, the peer moves to `_reached` if it counts toward quorum, and otherwise to
+        # `_uncounted`. `_new` holds the peers that reported that they have never counted toward quorum.
         self._targets: dict[str, CatchUpTargets] = {}
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
         self._has_met_whole = False
-        # Configuration id of the list under which this node is whole; 0 if none.
+        # If this node caught up by fetching the events of all voters, because none counted toward quorum: the
+        # configuration id of the voter list at that time. Otherwise 0.
         self._whole = 0
-        # Deferred TELL requests by peer. They wait until both nodes have the same list and this node can respond.
+        # The catch-up requests (TELL) that this node has deferred, by peer. A request waits until both nodes have the
+        # same voter list and this node is able to respond.
         self._waiting: dict[str, int] = {}
 
     def loaded(self, row: PeersRow) -> None:
         """Restores the recovery state that an earlier run stored on this disk."""
-        # The name is compared because a copy of another node's disk lacks the writes that this node confirmed.
+        # The row must name this node. A disk that was copied from another node may lack writes that this node
+        # confirmed.
         self._has_history = row.reconciled_node == self._kernel.node
         self._is_new = self._kernel.node in row.unlisted
         self.unlisted = row.unlisted - {self._kernel.node}
         self._registrations.loaded(is_own=self._has_history or self._is_new or not self._others())
         self._was_alone = not self._others()
         if self._is_catching_up:
-            self._ask_all()  # sets the configuration id before the first peer is asked
+            self._ask_all()  # no peer is linked yet; this only puts the voter list's id into the request number
 
     @property
     def is_reconciled(self) -> bool:
@@ -144,7 +150,7 @@ class Recovery:
 
     @property
     def is_no_majority(self) -> bool:
-        """Whether this node is new, and `expected_nodes` prevents it from forming a majority by itself."""
+        """Whether this node has never counted toward quorum, and `expected_nodes` forbids a majority of one."""
         return self._is_new and self._floor > 1
 
     @property
@@ -162,10 +168,11 @@ class Recovery:
 
     @property
     def awaited(self) -> frozenset[str]:
-        """Peers that may be voters on a list that is unknown here. A new node does not bootstrap without them.
+        """Peers that may belong to an existing mesh whose voter list has not arrived here.
 
-        Peers that have not responded are included in three cases: one of them is linked, another peer is known to be on
-        an unknown list, or they could form a majority.
+        A node that has never counted toward quorum waits for them, so that it does not form a second mesh. Peers that
+        have not responded are included if one of them is linked, if another peer is known to belong to such a mesh, or
+        if they could form a majority.
         """
         if not self._is_new or self._floor == 1:
             return frozenset()
@@ -177,8 +184,8 @@ class Recovery:
 
     def begin_again(self) -> None:
         """Restarts catch-up after this node was removed as a voter while it was away. It may lack confirmed writes."""
-        self.follow()  # peers would never respond to a request under the old list
-        if not self._registrations.is_listed:  # its next registration does not replace another disk's
+        self.follow()  # update the request's list id first; peers never respond under an outdated list
+        if not self._registrations.is_listed:  # it was removed, so it will register as a first-time voter
             self._has_history, self._times_registered = False, 0
         self._is_reconciled = self._has_met = False
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR))
@@ -201,7 +208,7 @@ class Recovery:
         return self._voters.everyone() - {self._kernel.node}
 
     def _is_alone(self) -> bool:
-        """Returns whether no other node is known so far. Other nodes' voter lists may still arrive."""
+        """Returns whether this node knows no other voter and has no linked peer. That may change at any time."""
         return not self._others() and not self._kernel.outbox.peers
 
     @property
@@ -211,7 +218,10 @@ class Recovery:
 
     @property
     def _is_catching_up(self) -> bool:
-        """Whether this node is in step 3: it needs the events of `N - N // 2` other voters under one voter list."""
+        """Whether this node is on the voter list but must still fetch the events of `N - N // 2` other voters.
+
+        This is step 3 in the module docstring.
+        """
         registrations = self._registrations
         is_counted = self._is_reconciled or (self._has_history and not self._was_alone)
         return registrations.is_listed and not registrations.is_foreign and not is_counted
@@ -233,17 +243,18 @@ class Recovery:
     def _is_first(self, older: frozenset[str]) -> bool:
         """Returns whether the mesh is new, which means that no node has ever counted toward quorum.
 
-        `older` are the other voters that have not reported being new, possibly because they crashed permanently. They
-        are treated as new if they are too few to have formed a majority, and knew only voters that are listed here.
+        `older` are the other voters that have not confirmed this about themselves, possibly because they crashed
+        permanently. They cannot have counted toward quorum if they are too few for a majority, and knew only voters
+        that are listed here.
         """
         if not older or not self._is_new or self._reached:
             return not older
         return len(older) < self._floor and all(map(self._unknown_voters.was_new, older))
 
     def _is_whole(self, others: frozenset[str]) -> bool:
-        """Returns whether this node is whole: no voter counted toward quorum, and it has the events of all voters.
+        """Returns whether this node has the events of all voters, in a mesh where no voter counted toward quorum.
 
-        The events may have come from each voter, or from one peer that is whole.
+        The events may have come from each voter, or from one peer that has already collected them all.
         """
         return self._has_met_whole or (bool(self._uncounted) and others <= self._uncounted | self._new)
 
@@ -264,7 +275,8 @@ class Recovery:
         if not self._registrations.refresh():
             return
         if self._registrations.is_foreign:
-            if self._has_history or self._is_new:  # another disk has counted under this name
+            # another disk has registered under this node's name and may have confirmed writes
+            if self._has_history or self._is_new:
                 self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
                 self._store()
                 self._ask_all()
@@ -317,7 +329,11 @@ class Recovery:
             self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number))
 
     def peer_up(self, peer: str) -> None:
-        """Asks a linked peer for its catch-up targets, and remembers it as unlisted if it is on no list."""
+        """Asks a newly linked peer which events it has.
+
+        If the peer is not yet listed as a voter or non-voter, its name is stored on disk, because it may turn out to be
+        a voter.
+        """
         if peer not in self.unlisted | self._voters.of(MESH_SYSTEM) | self._voters.non_voters():
             self.unlisted |= {peer}
             self._store()
@@ -329,13 +345,13 @@ class Recovery:
             self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
-        """Drops a peer's deferred request, and its catch-up targets if they are incomplete."""
+        """Handles a lost link: drops the peer's deferred request, and its response if that is incomplete."""
         self._waiting.pop(peer, None)
         if peer in self._targets and not self._targets[peer].is_complete:
             del self._targets[peer]
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Records a peer's catch-up targets for one system. Any response to the current request number is valid."""
+        """Handles MARK: records the events of one system that a peer has, which this node must fetch to catch up."""
         self._unknown_voters.on_mark(peer, system, mark)
         targets = self._targets.get(peer)
         if targets is not None and mark.number == self._number:
@@ -361,7 +377,10 @@ class Recovery:
             targets.status = told.status
 
     def flush(self) -> None:
-        """Checks which catch-up targets are reached, responds to deferred requests, and registers if necessary."""
+        """Advances the catch-up, and answers the deferred catch-up requests of peers.
+
+        If a lost disk is still registered under this node's name, also replaces that registration on the voter list.
+        """
         self.follow()
         if self.unlisted:
             self._forget_listed()
@@ -385,10 +404,10 @@ class Recovery:
             self._targets.clear()
 
     def _meet(self) -> None:
-        """Completes step 1: all events of one other node are here.
+        """Records that this node has all events of one other node (step 1 in the module docstring).
 
-        The step is postponed if neither node knows any voters and a single node can form a mesh. Both nodes are then
-        new, and they wait for a voter list.
+        This does not count yet if no voter list is known and a single node may form a mesh. Both nodes are then
+        starting for the first time, and they wait for a voter list.
         """
         if not self._has_met and not self._is_catching_up and (self._registrations.configuration_id or self._floor > 1):
             self._has_met = True
@@ -396,7 +415,10 @@ class Recovery:
             self._kernel.emit(Reconciled())
 
     def ask_again(self) -> None:
-        """Repeats incomplete requests, and checks again for unknown voters because peers may have joined a mesh."""
+        """Repeats the catch-up requests whose responses are incomplete.
+
+        Also asks the other peers again about their voter lists, because they may have joined a mesh meanwhile.
+        """
         if self._is_reconciled:
             return
         for peer in self._kernel.outbox.peers:
@@ -408,7 +430,11 @@ class Recovery:
     # --- responding to peers
 
     def on_tell(self, peer: str, number: int) -> None:
-        """Handles TELL: sends the applied set of each shard. A request under another voter list is deferred."""
+        """Handles a peer's catch-up request (TELL) by sending the applied set of each shard.
+
+        If the request names a voter list, this node also sends its promises, and defers the response until it has the
+        same list.
+        """
         self._waiting.pop(peer, None)
         configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED
         if configuration_id is not None:

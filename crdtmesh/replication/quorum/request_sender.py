@@ -20,12 +20,13 @@ class RequestSender:
     def confirm(self, peer: str, batch: Batch, *, is_refused: bool = False) -> None:
         """Asks a voter to confirm the events of a batch.
 
-        A batch with ballots is sent as ACCEPT. A batch whose claims have no ballot is sent as CONFIRM, and as ACCEPT
-        only if `is_refused`, to learn which claims the voter refuses.
+        Writes under ballots are sent as ACCEPT. Writes that merely require that no ballot was promised are sent as
+        CONFIRM, which older voters understand too. After a refusal (`is_refused`) they are sent as ACCEPT, to learn
+        which entries the voter refuses.
         """
         batch.asked[peer] = None
-        # With a push interval, pushes are forwarded from neighbour to neighbour, which is slow. Every request is then
-        # urgent, so that a voter reports missing events and receives them directly.
+        # An urgent request makes the voter report missing events, which are then sent to it directly. With a push tree,
+        # every request is urgent, because waiting for the forwarded push would be slow.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)

@@ -12,10 +12,9 @@ from crdtmesh.replication.quorum.messages import Claim
 from crdtmesh.replication.state.shard import Shard
 
 ASK_AGAIN_NS: Final = 10_000_000_000
-"""Interval at which a write request is repeated.
+"""Interval at which a quorum write is sent again to the voters that have not responded.
 
-A voter may have lost or ignored both the first request and the widened request. Without repetition, the write of a
-durable call would then wait until its deadline of ten minutes.
+Without it, lost requests would make the write wait until its deadline, which is ten minutes for a durable call.
 """
 
 
@@ -83,11 +82,14 @@ class Batch:
 
     @property
     def has_no_ballot(self) -> bool:
-        """Whether all claims are for `NO_BALLOT`. Voters that predate ballots can confirm such a batch too."""
+        """Whether the batch's writes have no ballot, and require only that no voter has promised one for their entries.
+
+        Voters of releases without ballots can confirm such a batch too.
+        """
         return bool(self.claims) and all(claim.ballot == NO_BALLOT for claim in self.claims)
 
     def begin_again(self, number: int) -> None:
-        """Discards all responses and widens the batch, because responses under two voter lists must not be mixed."""
+        """Discards all responses, because the voter list has changed. The next request goes to all voters."""
         self.number = number
         self.widen_ns = None
         for peers in (self.acks, self.asked, self.refused):
@@ -104,7 +106,7 @@ class Batch:
         return min(self.again_ns if self.widen_ns is None else self.widen_ns, deadline_ns)
 
     def refusals(self, claims: tuple[Claim, ...], voters: frozenset[str]) -> int:
-        """Returns how many voters have refused at least one of these claims."""
+        """Returns how many voters have promised a higher ballot for at least one of these writes."""
         if not self.refused:
             return 0
         return count({peer: None for claim in claims for peer in self.refused.get(claim, ())}, voters)
@@ -112,8 +114,9 @@ class Batch:
     def unreachable(self, voters: frozenset[str], kernel: Kernel) -> int:
         """Returns how many voters are unreachable and have not confirmed. Returns 0 before `patient_until_ns`.
 
-        Suppose that one of seven voters is gone permanently, three confirm, and three have promised a higher ballot
-        that is never used. If the write waited for the seventh voter, the entry could never be read again.
+        These voters are given up on when deciding whether a write was preempted. Suppose that one of seven voters is
+        gone permanently, three confirm, and three have promised a higher ballot that is never used. If the write waited
+        for the seventh voter, the entry could never be read again.
         """
         if kernel.now_ns < self.patient_until_ns:
             return 0
@@ -191,7 +194,7 @@ class QuorumRead:
         self.again_ns = self.patience_ns = 0
 
     def begin_again(self, number: int) -> None:
-        """Discards all responses and widens the read, because the ballot or the voter list has changed."""
+        """Discards all responses, because the ballot or the voter list has changed. The retry goes to all voters."""
         self.number = number
         self.is_wide = True
         self.responses.clear()

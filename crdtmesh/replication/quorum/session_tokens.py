@@ -30,7 +30,8 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _VERSION = 1
 
-# Length of the replica id prefix that is used if there is no disk id. It is enough to distinguish a mesh's disks.
+# If the disk has no id, a token names the node by this many bytes of its replica id: enough to tell a mesh's nodes
+# apart.
 _ID_BYTES = 6
 
 
@@ -82,7 +83,7 @@ class Tokens:
         return made[1]
 
     def make_own(self, system: str, number: int) -> bytes:
-        """Returns a token for only the events that this run created. The token fits in an error message."""
+        """Returns a token for only the events that this process created, which is small enough for an error message."""
         shard = self._systems.find(system, number)
         replica = None if shard is None else shard.table.find(self._systems.clock.replica_id)
         if shard is None or replica is None:

@@ -4,8 +4,8 @@ A new node that was partitioned from a mesh before it received the list must not
 whose only peer has crashed permanently should bootstrap. To distinguish these cases, each peer is asked which events of
 the voter list it has (TELL). Every voter registers itself, so a member of a mesh has registrations besides its own:
 
-    n4 had a link to n1, which had registered n1, n2 and n3. n4 lacks the registrations of n2 and n3: n1 is a voter.
-    n5 started together with n4, and had only its own registration. It cannot belong to a mesh.
+    n4 had a link to n1, whose list had n1, n2 and n3. n4 lacks the registrations of n2 and n3, so n1 is in a mesh.
+    n5 started together with n4, and its list had only its own registration. It cannot belong to a mesh.
 """
 
 from collections.abc import Set as AbstractSet
@@ -41,7 +41,10 @@ class UnknownVoters:
         self._responses: dict[str, CatchUpTargets] = {}
 
     def ask(self, peer: str) -> None:
-        """Sends the request to a linked peer. Its previous response stays valid until the new response is complete."""
+        """Asks a linked peer which events of the voter list it has.
+
+        The peer's previous response stays in use until the new response is complete.
+        """
         self._asked.setdefault(peer, CatchUpTargets())
         body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number)
         self._kernel.tell(peer, wire.Kind.TELL, body)
@@ -75,7 +78,7 @@ class UnknownVoters:
         return frozenset(peer for peer, targets in self._responses.items() if self._is_voter(peer, targets))
 
     def was_new(self, peer: str) -> bool:
-        """Returns whether a peer has responded and knew only voters that are listed here.
+        """Returns whether a peer has responded, and its voter list had no registration that is unknown here.
 
         Complexity: O(replica ids that the peer knew).
         """
@@ -96,7 +99,7 @@ class UnknownVoters:
         return bool(lacking) and len(lacking | self._registrations.replica_ids(peer)) > 1
 
     def forget(self) -> None:
-        """Discards all responses. Called when this node starts to count toward quorum, or yields."""
+        """Discards all responses. Called when this node starts to count toward quorum, or dissolves its mesh."""
         self._asked.clear()
         self._responses.clear()
 

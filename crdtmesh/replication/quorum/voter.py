@@ -56,7 +56,8 @@ class Voter:
         self._per_peer: dict[str, int] = {}
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
-        # The configuration id at the last check of the queued requests. None makes the next flush check all of them.
+        # The id of the voter list at the last check of the queued requests. None makes the next flush check all of
+        # them.
         self._configuration_id: int | None = None
 
     def ask(self, peer: str, shard: Shard, request: quorum_wire.Request, *, is_known: bool) -> bool:
@@ -162,7 +163,10 @@ class Voter:
     def _has_promised(
         self, peer: str, shard: Shard, request: quorum_wire.Request, names: Sequence[tuple[str, str]]
     ) -> bool:
-        """Refuses a request marked "no ballot" if a ballot was promised for one of the entries. Returns True if so."""
+        """Refuses a request without a ballot if this voter has promised a ballot for one of its entries.
+
+        Applies only to requests that ask for this check (`has_no_ballot`). Returns True if the request was refused.
+        """
         if not quorum_wire.has_no_ballot(request.number):
             return False
         highest = max((self._promises.of(EntryKey(shard.system, *name)) for name in names), default=NO_BALLOT)
@@ -175,9 +179,9 @@ class Voter:
         self._kernel.tell(peer, wire.Kind.REFUSED, body)
 
     def _may_confirm_removal(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
-        """Returns whether a request may be confirmed.
+        """Returns False for the removal of a voter until this node has all events of the requesting peer.
 
-        A voter removal must wait for its handoff. The first call starts that handoff.
+        The first call starts fetching them (`voter_handoff`). Returns True for every other request.
         """
         is_removal = any(claim.name == REMOVAL_KEY[1:] for claim in confirm.claims)
         return not is_removal or self._handoff.has_all_of(peer, confirm.number)

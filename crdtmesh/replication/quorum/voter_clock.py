@@ -10,10 +10,16 @@ from collections.abc import Collection
 from typing import Final
 
 TOLERANCE_MS: Final = 2_000
-"""A node uses its own clock if it differs from the median by at most this much. A reading may arrive 2 s late."""
+"""A node uses its own clock if it differs from the voters' median by at most this much.
+
+The median is no more exact than that, because a voter's reading may arrive 2 s late.
+"""
 
 READING_NS: Final = 60_000_000_000
-"""How long a reading is used. It must expire, because the monotonic clock stops while a machine is suspended."""
+"""How long a voter's clock reading is used.
+
+It is advanced by the local monotonic clock, which stops while a machine is suspended, so old readings may be wrong.
+"""
 
 _MS_NS: Final = 1_000_000
 
@@ -55,8 +61,8 @@ class VoterClock:
         own = wall_ms - now_ns // _MS_NS
         offsets = sorted([*self._offsets, own] if self._is_voter else self._offsets)
         low, high = offsets[(len(offsets) - 1) // 2], offsets[len(offsets) // 2]
-        # Without a previous median the earlier clock wins, because work that is late can still run, but work that ran
-        # early cannot be undone.
+        # With an even number of clocks, take the middle value that is closer to the previous median. Without a previous
+        # median take the earlier one, because late work can still run, but work that ran early cannot be undone.
         previous = low if self._previous is None else self._previous
         self._previous = median = low if abs(low - previous) <= abs(high - previous) else high
         return wall_ms if abs(median - own) <= TOLERANCE_MS else wall_ms + median - own

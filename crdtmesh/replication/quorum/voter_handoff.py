@@ -29,7 +29,7 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 
 class _HandoffRequest:
-    """A request for catch-up targets.
+    """One catch-up before a voter's removal: the peers that were asked, and those whose events have all arrived.
 
     If this node performs the removal, `ticket` identifies the caller. If a peer performs it, `about` is the number of
     the peer's request.
@@ -45,7 +45,7 @@ class _HandoffRequest:
         self.reached: dict[str, None] = {}
 
     def check_targets(self) -> bool:
-        """Moves peers whose targets are now reached to `reached`, and returns whether there were any."""
+        """Moves the peers whose reported events are all applied here to `reached`. Returns True if there were any."""
         reached = [peer for peer, targets in self.targets.items() if targets.are_reached]
         for peer in reached:
             del self.targets[peer]
@@ -54,7 +54,7 @@ class _HandoffRequest:
 
 
 class VoterHandoff:
-    """Runs the handoff for removals that this node performs or confirms.
+    """Fetches the events of a majority before this node performs or confirms the removal of a voter.
 
     Args:
         registrations: the mesh's voter list, with the disk that registered each name.
@@ -108,12 +108,12 @@ class VoterHandoff:
     # --- responses from peers
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Records a peer's catch-up targets for one system."""
+        """Handles MARK: records the events of one system that a peer has, which this node must fetch."""
         for targets in self._asked(peer, mark.number):
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
-        """Adopts the promises of a peer."""
+        """Handles INHERIT: merges a peer's promised ballots into this node's."""
         for targets in self._asked(peer, inherit.number):
             self._promises.inherit(inherit.promises)
             targets.parts.add(inherit.part)
@@ -132,7 +132,7 @@ class VoterHandoff:
     # --- the peers, and time
 
     def peer_up(self, peer: str) -> None:
-        """Sends this node's open request to a linked peer, unless that peer's targets are already reached."""
+        """If this node is removing a voter, asks a linked peer for its events, unless they have all been fetched."""
         if self._own is not None and peer not in self._own.reached:
             self._ask(peer, self._own)
 
@@ -159,7 +159,7 @@ class VoterHandoff:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
 
     def flush(self) -> bool:
-        """Checks the catch-up targets. Returns True if a peer's removal can now be confirmed.
+        """Checks which peers' events have all arrived. Returns True if a peer's removal request can be confirmed.
 
         Complexity: O(open requests).
         """

@@ -43,7 +43,10 @@ class VoterLists:
         return frozenset[str]().union(*(self._list(view) for shard in shards for view in shard.entries.voter_lists()))
 
     def rank(self, key: EntryKey) -> int:
-        """Returns this node's position, from 0, in the order in which voters act on an entry. Non-voters come last."""
+        """Returns this node's position among the voters for an entry, from 0. Non-voters come last.
+
+        The order differs by entry, and decides which voter removes an expired entry first.
+        """
         node, voters = self._kernel.node, self.of(key.system)
         others = [voter for voter in voters if voter != node]
         if node not in voters:

@@ -143,7 +143,8 @@ class VoterRegistrations:
 
 def register(updates: Updates, node: str, *, wall_ms: int) -> None:
     """Registers this disk under the node's name, replacing the known registrations of earlier disks."""
-    with contextlib.suppress(ReplicationError):  # if the disk refuses writes, this node does not count
+    # if the disk refuses writes, this node stays unregistered and out of quorums
+    with contextlib.suppress(ReplicationError):
         updates.apply(Update(LIST_KEY, [Operation("add", (node,))]), ticket=None, wall_ms=wall_ms)
 
 

@@ -15,7 +15,7 @@ class VoterSelection:
         self._kernel = kernel
         self._voters = voters
         self._recovery = recovery
-        # Peers that had not responded to their last request when it was widened or repeated.
+        # The peers that failed to respond to a request in time, and have not responded since. They are asked last.
         self._slow: dict[str, None] = {}
 
     def answered(self, peer: str) -> None:

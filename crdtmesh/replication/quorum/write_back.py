@@ -18,8 +18,8 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
         numbers = asked_for(shard, read.key[1:], missing)
         if read.key.type_name and not numbers:
             continue
-        # It is unknown which entries a trimmed event touched. A peer that lacks trimmed events must therefore confirm
-        # all of its missing events.
+        # If a peer lacks events that were trimmed from the index, it is unknown whether they touched this entry. The
+        # peer must then confirm all events that it lacks in the shard.
         events = events_of(shard, missing, numbers) if shard.reaches(theirs) else missing
         if events:
             stale[peer] = events, numbers

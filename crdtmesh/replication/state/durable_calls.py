@@ -2,7 +2,8 @@
 
 A node therefore has either both a turn's state and the calls that the turn requested, or neither. The entry is hidden
 from readers. It is written once, and cleared when the call no longer needs it (`runtime.durable`). If the call becomes
-a dead letter, the event that clears it also stores it in the same shard, under the key that `given_up` returns.
+a dead letter, the event that clears it also stores it in the same shard, under the key that `dead_letter_key_of`
+returns.
 """
 
 from typing import Final
@@ -11,10 +12,13 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 
 CALLS_MARK: Final = f"{SEPARATOR}calls{SEPARATOR}"
-"""Separates the key of a state from the name of an outbox call."""
+"""Separates an actor's state key from the call's name in the key of an outbox call."""
 
 DEAD_LETTER_MARK: Final = f"{SEPARATOR}given up{SEPARATOR}"
-"""Separates the key of a state from the name of a dead letter. The name is empty if the call was not an outbox call."""
+"""Separates an actor's state key from the call's name in the key of a dead letter.
+
+The name is empty if the failed call was submitted directly instead of by an actor's turn.
+"""
 
 JOB_PREFIX: Final = "job\x1f"
 """In the system `_mesh`, the start of the keys of a job's record and of its companion entries."""
@@ -22,13 +26,13 @@ JOB_PREFIX: Final = "job\x1f"
 CALL_TYPE: Final = "FWWRegister"
 
 BLOCK_TYPE: Final = "ORSet"
-"""The type of an entry that holds a block of messages for one subscriber (`runtime.messaging.message_blocks`)."""
+"""The data type of an entry that holds a block of durable messages (`runtime.messaging.message_blocks`)."""
 
 _ALONE_TYPE: Final = "LWWRegister"
 
 
 def beside(key: EntryKey, name: str) -> EntryKey:
-    """Returns the key of a state's outbox call. It is in the same shard as the state."""
+    """Returns the key of the outbox call `name` of the actor whose state has `key`. Both are in the same shard."""
     return EntryKey(key.system, f"{key.key}{CALLS_MARK}{name}", CALL_TYPE)
 
 
@@ -54,6 +58,6 @@ def is_dead_letter(key: EntryKey) -> bool:
 
 
 def call_key_of(dead_letter: EntryKey) -> EntryKey:
-    """Returns the original key of a call, given the key of its dead letter. The inverse of `given_up`."""
+    """Returns the original key of a call, given the key of its dead letter. The inverse of `dead_letter_key_of`."""
     state, _, name = dead_letter.key.partition(DEAD_LETTER_MARK)
     return beside(dead_letter._replace(key=state), name) if name else EntryKey(dead_letter.system, state, _ALONE_TYPE)

@@ -117,7 +117,10 @@ class Entry:
         return EntryCopy(self.data_type, self)
 
     def detach(self) -> None:
-        """Gives the open snapshot its own copy of the store. Call it before a change from outside the turn."""
+        """Gives the open snapshot its own copy of the store, so that the running turn does not see the next change.
+
+        Call it before any change that does not come from that turn.
+        """
         snapshot = self.open_snapshot
         if snapshot is not None and snapshot.own_store is None:
             snapshot.own_store = self.data_type.copy(self.store)
@@ -170,7 +173,7 @@ class Snapshot:
 
     @property
     def version(self) -> int:
-        """The entry version that the snapshot shows. It no longer increases once the snapshot is detached."""
+        """The entry version that the snapshot shows. It stops increasing once another writer has changed the entry."""
         return self.entry.version if self.own_store is None else self.own_version
 
     @property

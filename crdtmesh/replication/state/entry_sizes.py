@@ -20,10 +20,10 @@ from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.unknown_types import encoded
 
 _PIECE_BYTES: Final = 12
-"""Approximate overhead of one piece of a document, in addition to its Yjs update."""
+"""Approximate bytes that each stored update (piece) of a Yjs document takes in addition to its content."""
 
 _ESTIMATED_BYTES_MAX: Final = 16 * 1024
-"""Estimates up to this size are not refined: they are below the thresholds for offloading and stepwise rewrites."""
+"""Size estimates up to this are used as they are, because such an entry is too small to be offloaded anyway."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16

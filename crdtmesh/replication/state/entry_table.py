@@ -1,7 +1,8 @@
 """The entries of one shard, found by name (for callers) or by number (for the dot index and the disk).
 
-An entry that was loaded from disk stays *packed*, as its encoded row, until it is first used. Most entries of a large
-node are never read, and decoding one takes thirty times as long as loading its row, and three times the memory.
+An entry that was loaded from disk stays *packed*, that is, kept as its encoded row, until it is first used. Most
+entries of a large node are never read, and decoding one takes thirty times as long as loading its row, and three times
+the memory.
 """
 
 from bisect import bisect_left
@@ -67,18 +68,22 @@ class EntryTable:
         # entry or its packed row.
         self._by_type: dict[str, dict[bytes, int]] = {}
         self._numbered: list[Entry | bytes | None] = []
-        # The large pieces of packed entries, by entry number.
+        # The separately stored large updates of Yjs documents that are not decoded yet, by entry number
+        # (`large_pieces`).
         self._pieces: dict[int, dict[Dot, bytes]] = {}
         self.piece_rows: dict[int, set[Dot]] = {}
-        # Versions of entries that were packed again, by entry number. A version must never identify two states.
+        # The versions of entries that `repack` turned back into rows, by entry number. Decoding restores the version,
+        # because restarting at 1 would give two different states the same version.
         self._repacked: dict[int, int] = {}
         # Numbers of the entries that `voter_lists` yields. Cached because every quorum operation may need them.
         self._voter_lists: set[int] = set()
         self._free: list[int] = []
-        # The entries that were dropped since the last `settle`, and the dropped entries that were recreated.
+        # `_dropped`: the entries removed since the last checkpoint, whose rows may still be on disk. `_returned`: the
+        # entries that were removed and then recreated in that time.
         self._dropped: dict[tuple[str, str], int] = {}
         self._returned: dict[tuple[str, str], Entry] = {}
-        # Cache for paged listings: the sorted keys of each type, with the value of `_removals` when they were sorted.
+        # Cache for paged listings: the sorted keys of each type. The cache is valid while the count of removed entries
+        # (`_removals`) still has the value that is stored with it.
         self._orders: dict[str, tuple[int, list[bytes]]] = {}
         self._removals = 0
         # The highest version of any dropped entry. New entries start here, so a recreated entry reuses no version.
@@ -115,7 +120,10 @@ class EntryTable:
         return sorted(type_name for type_name, numbers in self._by_type.items() if data in numbers)
 
     def find(self, name: tuple[str, str]) -> Entry | None:
-        """Returns the entry with this name, which may be empty, or None. Unpacks it permanently."""
+        """Returns the entry with this name, which may be empty, or None.
+
+        An encoded row is decoded and stays decoded.
+        """
         # `_number_of` and `numbered` are inlined, because every update comes here several times on every node.
         numbers = self._by_type.get(name[1])
         number = None if numbers is None else numbers.get(name[0].encode())
@@ -129,7 +137,10 @@ class EntryTable:
         return None if numbers is None else numbers.get(name[0].encode())
 
     def numbered(self, number: int) -> Entry | None:
-        """Returns the entry with this number, or None if it was dropped. Unpacks it permanently."""
+        """Returns the entry with this number, or None if it was dropped.
+
+        An encoded row is decoded and stays decoded.
+        """
         entry = self._numbered[number]
         if type(entry) is bytes:
             entry = self._numbered[number] = self._unpacked(number, entry)
@@ -162,7 +173,7 @@ class EntryTable:
         return None if entry is None or entry.is_bottom else entry
 
     def packed(self, number: int) -> bytes | None:
-        """Returns the row of a packed entry. None if the entry is decoded, or is a document stored in several rows."""
+        """Returns an entry's encoded row. None if the entry is decoded, or is a document stored in several rows."""
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
@@ -244,10 +255,10 @@ class EntryTable:
             raise LimitExceeded(f"a shard of {self._system!r:.64} holds {ENTRIES_PER_SHARD_MAX} entries, its limit")
 
     def takes_row(self, name: tuple[str, str]) -> bool:
-        """Returns True if `add_row` may be used for this name.
+        """Returns True if an entry with this name may be added as an encoded row (`add_row`).
 
-        The name must be new. Also, no changed entry may have been dropped in this run, because a packed entry starts at
-        version 1 and could repeat a version of the dropped entry.
+        The name must be new. Also, no entry that was ever changed may have been dropped since the start: an added row
+        starts at version 1, which a dropped entry of the same name may have used for another state.
         """
         return self._number_of(name) is None and name not in self._dropped and not self._version
 
@@ -275,7 +286,7 @@ class EntryTable:
         self._put_back(name_in(data), number, data)
 
     def restore_piece(self, number: int, dot: Dot, data: bytes) -> None:
-        """Restores a large piece of a packed entry.
+        """Restores one separately stored update of a Yjs document whose main row is already loaded.
 
         Raises:
             ValueError: no packed entry has this number.
@@ -351,7 +362,7 @@ class EntryTable:
             self._dropped[entry.name] = entry.number
 
     def drop(self, entry: Entry) -> None:
-        """Removes an empty entry. Its number stays reserved until `settle`."""
+        """Removes an empty entry. Its number stays reserved until a checkpoint has deleted its row (`settle`)."""
         self._remove(entry)
         self._version = max(self._version, entry.version)
         self._returned.pop(entry.name, None)
@@ -360,12 +371,12 @@ class EntryTable:
 
     @property
     def dropped(self) -> list[int]:
-        """The numbers of the entries that were dropped since the last `settle` and not recreated."""
+        """The numbers of the entries that were dropped since the last checkpoint and not recreated."""
         return list(self._dropped.values())
 
     @property
     def returned(self) -> list[Entry]:
-        """The entries that were dropped and recreated since the last `settle`."""
+        """The entries that were dropped and then recreated since the last checkpoint."""
         return list(self._returned.values())
 
     def settle(self) -> None:

@@ -53,7 +53,7 @@ class Event(NamedTuple):
 
 
 class EntryState(NamedTuple):
-    """The part of an entry that a repair sends: what is newer than a version vector that both sides have applied.
+    """The part of an entry that a repair sends: whatever is not in the receiver's applied set (its vector).
 
     It can be joined on its own.
 

@@ -47,15 +47,15 @@ NO_EXPIRY_MS: Final = 0
 """A special ttl that removes the entry's expiry."""
 
 INSIDE_MS: Final = -1
-"""A special ttl and expiry value: the expiry time is embedded in the entry's value (`agreement.registers`)."""
+"""A marker in place of a ttl or an expiry time: the real time is in the entry's own value (`agreement.registers`)."""
 
 GRACE_MS: Final = 2_000
 """Delay between expiry and removal. It lets timely updates arrive from nodes whose clocks lag by less than this."""
 
 TAKEOVER_MS: Final = 10_000
-"""Nodes try to remove an expired entry one after another. Each waits this long for the node before it.
+"""Delay between the voters' attempts to remove an expired entry. A voter acts only if those before it have not.
 
-The wait is longer than a restarted node needs to reconnect.
+The delay is longer than a restarted node needs to reconnect.
 """
 
 NEVER_DUE_MS: Final = 1 << 62
@@ -115,7 +115,8 @@ class Expiry:
         self._rules = KeyRules(options.ttl_rules)
         self._systems = systems
         self._changed = changed
-        # `_due` has each entry's expiry time. `_queue` is a heap; an item is stale unless it matches `_queued`.
+        # `_due` has each entry's expiry time. `_queue` is a heap of the times at which to check entries. Items are
+        # never deleted from it; an item is ignored unless `_queued` has the same time for its key.
         self._due: dict[EntryKey, int] = {}
         self._queue: list[tuple[int, EntryKey]] = []
         self._queued: dict[EntryKey, int] = {}
@@ -154,7 +155,11 @@ class Expiry:
                     self.noted(companion)
 
     def noted(self, companion: Entry) -> None:
-        """Handles a change of an expiry entry, an entry of operation ids, or a hidden entry. Ignores other entries."""
+        """Updates the expiry schedule after an entry has changed.
+
+        Only three kinds of entries matter: those that hold an expiry time, those that hold operation ids, and expired
+        entries that are hidden.
+        """
         if SEPARATOR not in companion.name.key and not companion.is_hidden:
             return
         name, mark, type_name = companion.name.key.partition(EXPIRY_MARK)
@@ -175,7 +180,7 @@ class Expiry:
         before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key, companion)
         is_gone = expires_ms == GONE_MS
         if is_gone:
-            expires_ms = self.wall_ms  # start polling the voters now
+            expires_ms = self.wall_ms  # the value was deleted, so treat it as expiring now, which starts its removal
         if expires_ms is not None:
             self._due[key] = expires_ms
             self.enqueue(key, expires_ms)
@@ -230,7 +235,7 @@ class Expiry:
         return found
 
     def expiring_ms(self, key: EntryKey) -> int | None:
-        """Returns the expiry time of a key from `pop_due`. None if it holds operation ids, or no longer expires."""
+        """Returns when a queued entry expires. None if it no longer expires, or was queued for its operation ids."""
         expires_ms = self._due.get(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
             del self._due[key]  # the register now has a value that does not expire
@@ -247,7 +252,10 @@ class Expiry:
         self._ids.pop(key, None)
 
     def is_whole(self, key: EntryKey) -> bool:
-        """Returns True if every known event that wrote the entry's expiry time has been applied."""
+        """Returns True if every known event that wrote the entry's expiry time has been applied.
+
+        Otherwise part of the entry may still arrive, and would never expire if the expiry time were removed now.
+        """
         shard = self._systems.find_for(key)
         companion = None if shard is None else shard.entries.find(cell_of(key)[1:])
         if shard is None or companion is None:

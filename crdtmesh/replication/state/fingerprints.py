@@ -27,8 +27,8 @@ HASH_BYTES: Final = 16
 # entries at this limit remain, they are hashed on the loop, because otherwise hashing might never finish.
 _ATTEMPTS_MAX: Final = 4
 
-# In the budget of `hash_pending`, this many encoded bytes count as one more entry. A step of 512 entries then costs
-# about as much as a checkpoint slice.
+# `hash_pending` limits its work by a number of entries. Every _ENTRY_BYTES bytes that it has to encode count as one
+# more entry, so a step of 512 entries takes about as long as one slice of a checkpoint.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(HASH_BYTES)
@@ -73,7 +73,8 @@ class Fingerprints:
     def __init__(self, table: ReplicaTable, entries: EntryTable, offloaded_rows: OffloadedRows) -> None:
         self._table = table
         self._offloaded_rows = offloaded_rows
-        # By entry number: the row that a thread is encoding, and the attempts since hashing was last complete.
+        # For large entries, by number: the row that a thread is encoding, and how often encoding was attempted since
+        # all hashes were last up to date.
         self._awaited: dict[int, OffloadedRow] = {}
         self._attempts: dict[int, int] = {}
         self._bucket_hashes = [0] * BUCKETS
@@ -81,7 +82,8 @@ class Fingerprints:
         self._prints = bytearray()
         # The bucket of each hashed entry, by entry number.
         self._buckets = array("H")
-        # `_unhashed` lists the entries that must be hashed. A packed entry is hashed from its row, without decoding.
+        # `_unhashed` lists the entries that must be hashed. An entry that is still an encoded row is not decoded for
+        # this.
         self._entries = entries
         self._unhashed = [number for _, number in entries.names()]
 

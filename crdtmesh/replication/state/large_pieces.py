@@ -1,4 +1,4 @@
-"""Large pieces of Yjs documents. Each has its own row on disk, so a checkpoint writes only the new pieces.
+"""Large pieces (stored updates) of Yjs documents, which each have their own row on disk.
 
 A piece is identified by its dot and never changes. If somebody types in a document of 30 MiB, a checkpoint therefore
 rewrites only the small pieces instead of all 30 MiB.

@@ -18,7 +18,8 @@ from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.rows import write_row
 
-# Rows submitted at a time. Few, because large updates and messages queue for the same thread; two keep it busy.
+# Limit on the rows in the worker thread's queue. It is low because large updates and messages wait for the same thread;
+# two rows are enough to keep the thread busy.
 _AT_A_TIME: Final = 2
 
 

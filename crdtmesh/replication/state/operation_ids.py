@@ -35,7 +35,7 @@ IDS_TYPE: Final = "ORSet"
 # How long an id is remembered. Much longer than clients wait between a timeout and a retry.
 OPERATION_ID_MS: Final = 600_000
 
-# At about 60 bytes per id, the set stays below the soft size limit of an entry.
+# Limit on the operation ids kept per key. At about 60 bytes each, they stay below the soft size limit of an entry.
 OPERATION_IDS_PER_KEY_MAX: Final = 1_024
 
 OPERATION_ID_CHARS_MAX: Final = 128
@@ -94,7 +94,10 @@ def kept_until_ms(clock: HybridClock, wall_ms: int) -> int:
 
 
 def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> bool:
-    """Returns True if the id is stored and has not expired. Ids with a stamp (see `Answer`) are ignored.
+    """Returns True if an operation id is stored and has not expired, so that the update is a duplicate.
+
+    An id that was recorded with the write of an opaque state does not count, because that write may have lost to a
+    concurrent write (see `Answer.stamp`).
 
     Complexity: O(ids), in native code if the id is new.
     """
@@ -104,8 +107,8 @@ def is_repeated(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> b
 def answer_to(kept: EntryView | None, operation_id: str, *, wall_ms: int) -> Answer:
     """Returns the reply that is stored for an id, or NO_ANSWER.
 
-    An opaque state may have several replies for one id. The latest is returned, because an operation is not run again
-    once it has taken effect.
+    For an opaque state, an operation runs again if its write lost to a concurrent write, so an id may have several
+    replies. Only the latest attempt can have taken effect, so its reply is returned.
     """
     return max(_answers(kept, operation_id, wall_ms), key=lambda each: (each.stamp, each), default=NO_ANSWER)
 

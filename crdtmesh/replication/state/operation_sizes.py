@@ -6,8 +6,8 @@ from typing import Final, cast
 from crdtmesh.crdts.core.operations import Operation, SizedOperations
 from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 
-# Overhead of an operation in addition to its arguments: dots, intervals and counts. It can be generous, because it only
-# decides when an entry is measured.
+# Estimated bytes that an operation adds besides its arguments: dots, intervals and counts. Overestimating is harmless,
+# because an entry is measured exactly before an update is refused for its size.
 _OPERATION_BYTES: Final = 32
 _SCALAR_BYTES: Final = 9
 _NUMBERS: Final = frozenset({int, float, bool, type(None)})

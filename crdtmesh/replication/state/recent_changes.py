@@ -27,15 +27,17 @@ from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import AnyDelta, AnyType
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 
-# An entry's store is copied again after this many changes. A busy entry thus keeps its last 128 to 256 changes per
-# generation, and cannot fill the whole budget.
+# An entry's history is one copy of its store plus the deltas that followed. A new copy is taken after this many
+# changes, and only the previous copy is kept with it. A busy entry thus keeps its last 128 to 256 changes in each half
+# of the memory budget, and cannot crowd out the others.
 CHANGES_PER_COPY: Final = 128
 
 # Memory overhead of one change in addition to its payload: the delta, its context and store, and the tuple around them.
 _CHANGE_BYTES: Final = 650
 
-# Stores up to _COPIED_FREELY_BYTES are always copied. Larger copies are limited by a token bucket of _COPIED_PER_MS
-# bytes per millisecond, which is less than 1 % of CPU time. Without a copy, only writers and times are recorded.
+# Showing old values needs a copy of the entry's store. Stores up to _COPIED_FREELY_BYTES are always copied. Larger
+# copies are limited by a token bucket of _COPIED_PER_MS bytes per millisecond, which is less than 1 % of CPU time.
+# Without a copy, only the writer and the time of each change are recorded.
 _COPIED_FREELY_BYTES: Final = 1_024
 _COPIED_PER_MS: Final = 1_000
 _CREDIT_MAX: Final = 1_000_000
@@ -146,7 +148,8 @@ class RecentChanges:
                 return
             log = self._begin(entry, known)
         changes, size_bytes = log.changes, _CHANGE_BYTES
-        if log.context is None:  # no replay is possible, so omit the delta's store, which is slow to free if large
+        # without a copy the values cannot be rebuilt, so keep only the delta's context; a large store is slow to free
+        if log.context is None:
             delta = Delta(None, delta.context)
         else:
             size_bytes += self.size_bytes
@@ -194,10 +197,12 @@ class RecentChanges:
         self._credited_ms = self.at_ms
         if self._credit <= 0 or entry.size_bytes > ENTRY_BYTES_SOFT:
             return False
-        if length_of(entry) > OFFLOAD_BYTES_MIN:  # measuring would take longer than copying
+        # charge the estimate, because measuring would take longer than copying
+        if length_of(entry) > OFFLOAD_BYTES_MIN:
             self._credit -= entry.size_bytes
             return True
-        # `size_bytes` is only a sum of estimates, so measure. Then add the current update's estimate back.
+        # `size_bytes` is a sum of estimates and may be far too high, so charge the measured size. Measuring overwrites
+        # `size_bytes`, so add the estimate of the update in progress again.
         self._credit -= measure(entry, known.table)
         entry.size_bytes += self.size_bytes
         return True

@@ -21,7 +21,8 @@ from crdtmesh.replication.state.unknown_types import read_store, type_of, write_
 _TEXT_WIDTHS: Final = {0xD9: 1, 0xDA: 2, 0xDB: 4}
 _BINARY_WIDTHS: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4}
 
-# For rows with up to 15 replica ids: maps bytes 1 to 3 (the format and the length of the ids) to the key's offset.
+# Lookup table for the offset of a row's key, if the row has at most 15 replica ids. It is indexed by bytes 1 to 3 of
+# the row: the format number, and the msgpack header of the replica ids.
 _NAMES_AT: Final = {bytes((FORMAT, 0xC4, size)): 4 + size for size in range(0, 256, 16)}
 
 # For msgpack strings of less than 32 bytes: the total size including the first byte, by first byte.
@@ -132,7 +133,7 @@ def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
     """Returns a row's name and its canonical store bytes (`unknown_types.canonical`), without decoding the store.
 
     This works because a row is the canonical encoding of the store with the two names inserted. The bytes are None if
-    the entry is empty or its type is not built in (and therefore sealed).
+    the entry is empty or its type is not built in.
     """
     key, type_name, at = _begin(data)
     if not registry.is_built_in(type_name) or data[at] == 0:

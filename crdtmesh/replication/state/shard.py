@@ -172,7 +172,8 @@ class Shard:
         entry.store, touched = entry.data_type.absorb(entry.store, self.known, delta)
         if touched:
             entry.version += 1
-        # Only the event's own dots are new. The dots that it supersedes are already known and indexed.
+        # Index only the event's own dots. The other dots in the delta's context are those that it overwrites, and they
+        # are already known and indexed.
         self.index.add(first >> DOT_BITS, first & N_MAX, event.last & N_MAX, entry.number)
         if event.last == first:
             self.known.add(first)
@@ -275,8 +276,8 @@ class Shard:
     ) -> tuple[list[Change], bool]:
         """Joins the entry states of a repair.
 
-        The caller must have checked that `base` is a subset of the applied set, so that joining under its dots claims
-        nothing new. For `ready`, see `apply_event`.
+        `base` has dots that the sender knows and that are not live in these entries; the join removes them. The caller
+        must have checked that they are all applied here. `ready` has joins that a thread precomputed.
 
         Returns:
             The entries that changed, and whether the applied set grew.
@@ -423,10 +424,11 @@ class Shard:
             self._fingerprints.added(numbers)
 
     def _remove_late(self, late: CausalContext, present: set[Entry]) -> list[Change]:
-        """Removes elements that arrived here after the bucket hashes were compared, but that the sender has removed.
+        """Removes elements that arrived here during a shard transfer, but that the sender has already removed.
 
-        The sender knows their dots but did not send their entry. Its copy therefore equals the local entry as it was
-        before these elements arrived, which means that the sender has removed them.
+        `late` has dots that the sender knows, and that arrived here after the bucket hashes were compared. If the
+        sender did not send their entry, its copy equals the local entry from before they arrived. The sender therefore
+        knows these elements without holding them, which means that it has removed them.
         """
         owners = {number for first, last in late.intervals() for _, _, number in self.owners_within(first, last)}
         changes: list[Change] = []
@@ -498,7 +500,7 @@ class Shard:
     # --- queries
 
     def reaches(self, theirs: CausalContext) -> bool:
-        """Returns True if the index still has all events that a peer with the applied set `theirs` is missing."""
+        """Returns True if a peer with the applied set `theirs` has all trimmed events, so it can be repaired."""
         return self.low.issubset(theirs)
 
     @property

@@ -19,8 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# Samples of the applied set per size or age limit. When a limit is reached, the index is trimmed up to the oldest
-# sample, which drops about an eighth of it.
+# When the index reaches its size or age limit, it is trimmed up to the oldest saved sample of the applied set. This
+# many samples are taken per limit, so each forced trim drops about an eighth of the index.
 _SAMPLES = 8
 
 ShardName = tuple[str, int]
@@ -92,7 +92,7 @@ class Trimmer:
         for gone in [peer for peer in reports if peer not in members]:
             del reports[gone]
         if not members and not self._seen and self._voters(shard.system):
-            # This node has always been alone. A future peer has no events, and needs the whole shard anyway.
+            # This node has never had a peer, so everything may be trimmed: a future peer needs the whole shard anyway.
             return prefixes(shard.applied)
         if not members or len(reports) < len(members):
             return CausalContext(shard.table)

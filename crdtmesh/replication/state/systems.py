@@ -248,12 +248,12 @@ class Systems:
         return None if shard is None else shard.entries.find(key[1:])
 
     def read(self, key: EntryKey) -> Entry | None:
-        """See `Replica.read`."""
+        """Returns an entry, or None if it is missing, empty or expired."""
         entry = self.entry(key)
         return None if entry is None or entry.is_hidden or entry.is_bottom else entry
 
     def peek(self, key: EntryKey) -> EntryView | None:
-        """See `Replica.peek`."""
+        """Like `read`, but does not keep the decoded entry in memory."""
         shard = self.find_for(key)
         entry = None if shard is None else shard.entries.peek_view(key)
         return None if entry is None or entry.is_hidden else entry
@@ -267,14 +267,17 @@ class Systems:
                 yield entry
 
     def keys(self, system: str, prefix: str, type_name: str) -> Iterator[EntryKey]:
-        """See `Replica.keys`."""
+        """Yields the keys with a prefix in order, except those of empty and companion entries. Decodes no entries."""
         found = merge(*(shard.entries.live_names(prefix, type_name) for shard in self._systems.get(system) or ()))
         for name in found:
             if SEPARATOR not in name.key:
                 yield EntryKey(system, *name)
 
     def keys_up_to(self, most: int, system: str, prefix: str, type_name: str) -> list[EntryKey] | None:
-        """See `Replica.keys_up_to`."""
+        """Returns the sorted keys with a prefix, including those of empty entries.
+
+        None if there are more than `most`.
+        """
         found: list[tuple[bytes, str]] = []
         for shard in self._systems.get(system) or ():
             for each in (type_name,) if type_name else shard.entries.types:
@@ -286,12 +289,12 @@ class Systems:
         return [EntryKey(system, key.decode(), each) for key, each in found]
 
     def types_of(self, system: str, key: str) -> list[str]:
-        """See `Replica.types_of`."""
+        """Returns the type names of all entries under a key, including empty entries."""
         shard = self.find_for(EntryKey(system, key, ""))
         return [] if shard is None else shard.entries.types_of(key)
 
     def digesting(self, system: str) -> Iterator[bytes]:
-        """See `Replica.digesting`."""
+        """Hashes all entries of a system in steps: yields empty bytes after each step, and finally the hash."""
         hashed = hashlib.blake2b(digest_size=DIGEST_BYTES)
         count = 0
         for shard in self._systems.get(system) or ():

@@ -53,8 +53,8 @@ def read_store(reader: Reader, data_type: AnyType) -> Any:
 def canonical(data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
     """Returns bytes that are equal for equal stores on every node, whether or not the node knows the type.
 
-    For a sealed store, only the dots are encoded. A node that does not know the type cannot encode the content
-    canonically, and the dots are enough because each dot identifies exactly one content.
+    For a type that is not built in, only the dots are encoded. A node that does not know the type cannot encode the
+    content canonically, and the dots are enough because each dot identifies exactly one content.
     """
     if registry.is_built_in(data_type.name):
         return deltas.encode_store(data_type, store, table)

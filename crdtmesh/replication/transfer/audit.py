@@ -65,7 +65,7 @@ class Auditor:
         self._mine: tuple[str, Shard] | None = None
         # Pending audits from peers. Each peer sends one a minute; if they arrive too fast, the oldest are dropped.
         self._asked: deque[tuple[str, Shard, messages.Audit]] = deque(maxlen=PEERS_MAX)
-        # Shards that differed from a peer's copy, until they are compared again.
+        # Shards that differed from a peer's copy, by peer, system and shard number. Kept until they are compared again.
         self._unequal: dict[tuple[str, str, int], Shard] = {}
         self.count = self.mismatches = self.restored = 0
         self._restored = ""
@@ -128,7 +128,8 @@ class Auditor:
                 if audit.sums != buckets_digest(shard):
                     self.mismatches += 1
                     found.append(Difference(peer, shard, self._body(shard, b"")))
-            # Otherwise an event was applied in the meantime, so a difference would prove nothing.
+            # If the applied sets no longer match, an event arrived in the meantime. The audit is then dropped, because
+            # a difference would prove nothing.
             self._asked.popleft()
         for peer, shard, _ in found:
             if len(self._unequal) < PEERS_MAX:

@@ -41,7 +41,10 @@ def encode_chunk(table: ReplicaTable, chunk: Chunk) -> bytes:
 
 
 def _whole(state: EntryState, table: ReplicaTable) -> EntryState:
-    """Adds all live dots to an entry's context, because the peer may have lost data even for dots that it applied."""
+    """Returns an entry's state with all its live dots added to its context.
+
+    This includes dots that the peer has already applied, because it may have lost their data.
+    """
     store = read_row(state.store, table).store if type(state.store) is bytes else state.store
     live = CausalContext(table, state.data_type.dots(store))
     return state._replace(store=store, context=state.context.union(live))

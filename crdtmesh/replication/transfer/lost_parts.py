@@ -37,7 +37,10 @@ class Compared(NamedTuple):
 
 
 def can_detect(shard: Shard, low: CausalContext) -> bool:
-    """Returns True if lost elements can be detected: all events within the sender's trim point are applied here."""
+    """Returns True if a transfer can tell lost elements from removed ones.
+
+    That is so if this shard has applied all events that the sender has trimmed from its index (`low`).
+    """
     return low.issubset(shard.applied)
 
 
@@ -55,13 +58,14 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
     whole: list[EntryState] = []
     for state in states:
         if not state.context.isdisjoint(news):
-            joined.append(state)  # one of the new events may have removed the elements that the sender lacks
+            joined.append(state)  # an event that is new here may have removed elements, so join normally
             continue
         data_type, theirs = state.data_type, state.store
         entry = shard.entries.find(state.name)
         ours = data_type.bottom() if entry is None else entry.store
         if is_ahead is None or (entry is not None and entry.number in is_ahead):
-            # Known dots may have been removed here, by events that the sender lacks.
+            # This replica has events of the entry that the sender lacks, and they may have removed elements. Take only
+            # the sender's dots that are unknown here, so that removed elements do not come back.
             theirs = data_type.restrict(theirs, lambda dot: dot not in shard.known)
         both = state._replace(store=united(data_type, ours, theirs, shard.table))
         joined.append(both)

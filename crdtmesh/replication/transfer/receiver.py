@@ -172,8 +172,8 @@ class Staging:
         self._next_chunk += 1
         known = self.offer.known
         self._changed.update(bucket_of(each.name) for each in stage.entries if not each.context.issubset(known))
-        # Changed buckets must not be reused by `resume`. Suppose that an entry is added after the offer and then
-        # removed. A later offer has the old hash again, but these chunks still contain the entry.
+        # Record only unchanged buckets as reusable by a later transfer. Suppose that an entry is added after the offer,
+        # sent, and then removed. A later offer has the old hash again, but these chunks still contain the entry.
         self._done.update({bucket: self._bucket_hashes[bucket] for bucket in stage.done if bucket not in self._changed})
         return True
 
@@ -238,8 +238,8 @@ class Stagings:
     def on_offer(self, peer: str, shard: Shard, offer: shard_wire.Offer, sums: list[int], *, now_ns: int) -> None:
         """Accepts an offer, unless another peer is already transferring the shard. `tick` yields the response.
 
-        A duplicate offer is ignored. Its hashes are out of date, so a second comparison could wait for buckets that
-        were never requested from the sender.
+        A duplicate offer is ignored. Comparing its hashes a second time could give a different set of buckets, and this
+        node would then wait for buckets that the sender was never asked for.
         """
         name = shard.system, shard.number
         earlier = self._stagings.get(name)
@@ -327,8 +327,9 @@ def take_over(
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
     found = lost_parts.Compared(tuple(latest.values()), ())
     if lost_parts.can_detect(shard, takeover.low):
-        # If the sender removed an entry, the removal is either known here or arrives with the entry's state. An entry
-        # that was not sent must therefore not be treated as removed.
+        # This node has all events that the sender has trimmed. Any removal by the sender is therefore already known
+        # here, or arrives with the entry's state. If an entry was not sent, the sender has lost it rather than removed
+        # it, so it must be kept.
         found = lost_parts.compare(shard, applied, found.states)
         offered = offered._replace(late=CausalContext(shard.table))
         buckets = frozenset()
@@ -343,7 +344,7 @@ def take_over(
 def _sorted_out(
     shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
 ) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
-    """Splits rows into those that can be added packed and those that must be decoded and joined.
+    """Splits received rows into those that can be stored still encoded (packed) and those that must be joined.
 
     A row can be added packed only if its entry is entirely new: no local entry has its name, and none of its dots is
     known. Rarely, this node already knows a dot within the sender's trim point. That dot could belong to any entry, so

@@ -41,8 +41,9 @@ HASHED_PER_STEP: Final = 512
 # Estimated overhead of one row in a message.
 _ROW_BYTES: Final = 8
 
-# Entries that change during a transfer should fit in its last chunk. If they do not, they are sent in ordinary chunks
-# and the check is repeated for newer changes. After this many repetitions, the last chunk may have any size.
+# The last chunk must carry all entries that changed during the transfer. If they do not fit, they are sent in ordinary
+# chunks, and the check is repeated for newer changes. After this many repetitions the last chunk may have any size, so
+# that the transfer of a busy shard ends.
 _TAILS_MAX: Final = 8
 
 
@@ -90,7 +91,8 @@ class OutgoingTransfer(RepairSession):
         # True if part of the first bucket in `_buckets` was sent in an earlier chunk.
         self._is_split = False
         self._wants_return = wants_return
-        # A peer without events has nothing to join, so entries within the trim point are sent as disk rows.
+        # A peer with an empty shard has nothing to merge with. Entries whose events are all trimmed are therefore sent
+        # to it in their disk format, which it need not decode.
         self._sends_rows = not theirs
         # `_offered` is the offer's known set. `_known` and `_applied` are the contexts at the last check for changes.
         self._offered = self._known = self._applied = CausalContext(shard.table)
@@ -126,7 +128,8 @@ class OutgoingTransfer(RepairSession):
                 numbers.append(number)
         self._buckets = deque(wanted.items())
         self._refresh()
-        # This queue also gets deleted entries with dots that the peer lacks, even if their bucket is requested.
+        # Also send the entries that have dots which the peer lacks and that were not listed above: those of other
+        # buckets, and deleted entries.
         within = {number for numbers in wanted.values() for number in numbers}
         self._queue = deque(number for number in self._dots if number not in within)
 
@@ -191,7 +194,7 @@ class OutgoingTransfer(RepairSession):
         return entry.size_bytes
 
     def _row(self, number: int, *, is_copied: bool) -> bytes | Unwritten:
-        """Returns the row of an entry that has no events above the trim point, or the data to encode it from."""
+        """Returns an entry's encoded row if it is available, and otherwise the data from which to encode it."""
         row = self.shard.entries.packed(number)
         if row is not None:
             return row

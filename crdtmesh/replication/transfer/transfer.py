@@ -74,7 +74,7 @@ class Transfer:
         return self.outgoing.is_preparing or self.stagings.is_preparing or self.auditor.is_preparing
 
     def counters(self) -> dict[str, int]:
-        """See `Replica.counters`."""
+        """Returns the counters of audits and shard transfers since the start, by metric name."""
         return {
             "audit.compared": self.auditor.count,
             "audit.mismatches": self.auditor.mismatches,
@@ -146,7 +146,7 @@ class Transfer:
         """Handles a STAGE: stages and acknowledges the chunk, and applies the shard after the last chunk."""
         if self._offloaded_messages.hold_back(frame, source, stage):
             return
-        kernel = self._kernel  # no `Systems.keep`: a chunk is accepted only after its offer, which added the system
+        kernel = self._kernel  # the system is already registered, because a chunk is accepted only after its offer
         kernel.witness(stage.clock, source)
         shard = system.shard(stage.shard)
         for state in stage.entries:

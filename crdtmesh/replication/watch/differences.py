@@ -18,7 +18,7 @@ MAPS: Final = frozenset({"JsonDocument", "LWWMap", "ORMap", "ORMultiMap", "PNCou
 _OBJECT_BYTES: Final = 64
 
 SHOWN_BYTES: Final = 2 * _OBJECT_BYTES
-"""Memory used by a `Shown` that has only a version and no value."""
+"""Memory that a watch needs per entry if it remembers only the version that the reader saw, and not the value."""
 
 # Approximate memory of a decoded value per encoded byte, if its elements are small.
 _MEMORY_PER_BYTE: Final = 8
@@ -59,7 +59,10 @@ class DocumentDifference:
 
     @property
     def is_rewritten(self) -> bool:
-        """Whether the document was rewritten. A client's Yjs library would keep the replaced items forever."""
+        """Whether the document's items were replaced by a rewrite between the two versions.
+
+        This matters to a client, whose Yjs library would otherwise keep the replaced items forever.
+        """
         return self.old is not None and self.old.rewritten != self.new.rewritten
 
 
@@ -164,7 +167,8 @@ def shown_of(type_name: str, view: EntryView) -> Shown:
     if type_name == Y_DOCUMENT.name:
         return ShownDocument(view.version, view.store)
     size_bytes = length_of(view)
-    if size_bytes > OFFLOAD_BYTES_MIN:  # copy now, and decode in a thread when the event is resolved
+    # a large entry is only copied now; a thread decodes it before the event is delivered
+    if size_bytes > OFFLOAD_BYTES_MIN:
         return Shown(view.version, read=view.copied().value, size_bytes=_memory_of(view.store, size_bytes))
     return Shown(view.version, view.value())
 

@@ -59,7 +59,7 @@ class WatchKind(enum.IntEnum):
     PRESENT = 1
     """The entry is part of the initial snapshot."""
     ABSENT = 2
-    """The single watched key has no state. This event is the whole snapshot."""
+    """The watch covers a single key, and that key has no state. The initial snapshot has only this event."""
     CHANGED = 3
     DELETED = 4
 
@@ -84,8 +84,8 @@ class WatchEvent(NamedTuple):
             as a Yjs update.
         old: the previous value, for DELETED and for CHANGED without a `difference`. None if the entry is new.
         had: whether the reader had seen a previous value.
-        difference: the change of a set, map or Yjs document. For a large entry it is a `Comparison` until `told`
-            resolves it.
+        difference: the change of a set, map or Yjs document. For a large entry it is a `Comparison` until `resolved`
+            computes it.
         is_lagged: True if several changes were merged into this event because the reader was slow.
         is_expired: True if the entry is DELETED because it expired according to this node's clock.
     """
@@ -101,7 +101,7 @@ class WatchEvent(NamedTuple):
 
 
 def told(event: WatchEvent) -> WatchEvent | None:
-    """Resolves an event's `Comparison` into values or a difference. Returns None if the value is unchanged.
+    """Computes the values or the difference that an event postponed. Returns None if the value is unchanged.
 
     This costs O(entry), and may run in any thread.
     """
@@ -173,7 +173,7 @@ class Watch:
         own: for a single-key watch, the versions that the reader wrote itself. They are not reported to it.
         is_early: whether changes from peers are delivered before they are on the local disk. This is safe because they
             are already on the peer's disk.
-        noted: for a single-key watch, the latest version that `Watches.changed` was notified of.
+        notified_version: for a single-key watch, the latest version that `Watches.changed` was notified of.
         awaits_disk: True if a pending change is possibly not on any disk yet.
         shown: the values that the reader has seen or is about to see.
         committing: the batch that waits for the disk, if any.
@@ -231,7 +231,11 @@ class Watch:
 
     @property
     def is_on_disks(self) -> bool:
-        """Whether the latest batch can skip the wait for the local disk, because its states are on a peer's disk."""
+        """Whether the latest batch may be delivered without waiting for the local disk.
+
+        That is so if the reader asked for it (`is_early`) and all changes in the batch came from peers, which have them
+        on disk.
+        """
         return (
             self.is_early and not self.awaits_disk and all(each.version <= self.noted for each in self.shown.values())
         )
@@ -242,7 +246,10 @@ class Watch:
         return self._free_ns if self.is_complete and not self._is_truncated else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
-        """Marks an entry as changed or expired. An expired entry is marked again when it is removed, seconds later."""
+        """Marks an entry as changed or expired, so that the next batch reports it.
+
+        An expired entry is marked twice: when it expires, and seconds later when it is removed.
+        """
         if key in self.snapshot:
             return
         if is_expired:

@@ -34,8 +34,8 @@ from crdtmesh.replication.watch.subscription import (
 )
 
 # A batch is sent as one message, and is closed when it reaches either limit. The limits keep it far below the
-# endpoint's maximum of 16 MiB. Batches should not be much smaller, because each waits for a commit and a busy disk does
-# only four commits per second.
+# endpoint's maximum of 16 MiB. Much smaller batches would make snapshots slow, because each batch waits for a commit,
+# and a busy disk may manage only four commits per second.
 BATCH_EVENTS_MAX: Final = 1_024
 BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
@@ -76,7 +76,7 @@ class WatchRefused(MeshError):
 
 
 class WatchTicket(NamedTuple):
-    """The commit ticket of a batch."""
+    """Identifies a batch of a watch while it waits for the states in it to reach the disk."""
 
     watch: int
     batch: int
@@ -89,7 +89,7 @@ class Source(Protocol):
         """Returns an entry, or None if it has no state."""
 
     def peek(self, key: EntryKey) -> EntryView | None:
-        """Like `read`, but leaves a packed entry packed."""
+        """Like `read`, but does not keep the decoded entry in memory."""
 
     def types_of(self, system: str, key: str) -> list[str]:
         """Returns the type names of all entries under a key."""
@@ -390,7 +390,8 @@ class Watches:
 
     def _read(self, key: EntryKey) -> Shown | None:
         """Returns the current value of an entry. Watches that read the same version share one object."""
-        # Keep Yjs documents unpacked. Each decoding would create a new `edition`, which would be reported as a change.
+        # A Yjs document must stay decoded, so use `read`. Documents are compared by object identity (`edition`), and a
+        # newly decoded copy would be reported as a change.
         view = self._source.read(key) if key.type_name == Y_DOCUMENT.name else self._source.peek(key)
         if view is None:
             return None

@@ -24,12 +24,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 _MARK: Final = "__crdtmesh_applies__"
 
 UNFOLDED: Final = object()
-"""Placeholder for `Journal.folded` before the first event is applied."""
+"""The value of `Journal.folded` while the turn has not emitted any event."""
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 EVENTS_MAX: Final = 1_024
-"""Limit on the events of one turn. It is needed because each write of the state includes the latest events."""
+"""Limit on the events that one turn may emit. It bounds the state's size, because recent events are stored in it."""
 
 
 def applies(method: F) -> F:
@@ -140,7 +140,9 @@ def _event_of(method: Any) -> type:
 
 
 def _typed_dict_name(appliers: Appliers, event: dict[str, Any]) -> str:
-    """Returns the name of the TypedDict that a dict is. At run time only its keys and values can tell.
+    """Returns the name of the TypedDict event class to which a dict belongs.
+
+    A dict does not know its TypedDict at run time, so the class is found by matching keys and values.
 
     Raises:
         TypeError: it fits none or several of the TypedDicts that the class applies.
@@ -201,7 +203,7 @@ class Journal:
 
     @property
     def is_silent(self) -> bool:
-        """Whether the turn has no events and no base snapshot to send to the node."""
+        """Whether the turn has nothing to add to the history: no events, and no snapshot to replace expired events."""
         return not self.emitted and self.beginning is None
 
     def emit(self, state: Any, event: Any) -> Any:
@@ -225,7 +227,8 @@ class Journal:
             self.folded = self._spare()
         read = applier.read(type_url, payload)
         self.folded = applier.apply(self._user, self.folded, read)
-        # An event of immutable values may be shared by the two states.
+        # The handler's state and the private copy must not share mutable objects. Decode the event a second time,
+        # unless all its fields are immutable.
         is_shared = set(map(type, getattr(read, "__dict__", {"": read}).values())) <= _SCALARS
         after = applier.apply(self._user, state, read if is_shared else applier.read(type_url, payload))
         self.emitted.append(Emitted(name, type_url, payload))

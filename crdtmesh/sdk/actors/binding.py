@@ -28,7 +28,7 @@ MISSING: Final = inspect.Parameter.empty
 """No payload, or no default."""
 
 _PLAIN: Final = (str, int, float, bool, bytes, list, dict)
-"""If the context parameter has one of these types, the method has probably omitted `ctx`."""
+"""If the parameter after `self` has one of these types, it cannot be the context: the method has omitted `ctx`."""
 
 
 class BindingError(ValueError):
@@ -59,7 +59,8 @@ class Signature:
         self._by_name = {parameter.name: parameter for parameter in parameters}
         self._sole = parameters[0] if len(parameters) == 1 else None
         rest = tuple(parameter.default for parameter in parameters[1:])
-        # The defaults after the first parameter, if it can be given alone.
+        # The defaults of the parameters after the first. None unless there are such parameters and all have defaults;
+        # only then may a bare payload stand for the first argument.
         self._rest = rest if rest and all(default is not MISSING for default in rest) else None
         required = any(parameter.default is MISSING for parameter in parameters)
         self._defaults = None if required else tuple(parameter.default for parameter in parameters)
@@ -121,7 +122,10 @@ class Signature:
         return self._bind_object(value)
 
     def _is_first_argument(self, value: Any) -> bool:
-        """Whether a payload is the first argument. An object that is valid as keyword arguments never is."""
+        """Returns True if a payload is the value of the first parameter, and False if it holds keyword arguments.
+
+        A JSON object that is valid as keyword arguments is always read that way.
+        """
         first = self.parameters[0]
         if type(value) is not dict:
             return True
@@ -129,7 +133,8 @@ class Signature:
             return first.takes_objects and bool(value) and self._by_name.keys().isdisjoint(value)
         if first.name not in value:
             return first.default is MISSING or not self._by_name.keys() >= value.keys()
-        # The class may have a field with the name of the parameter.
+        # The object has a key with the parameter's name. It may be a keyword argument, or a field of the same name in
+        # the parameter's class, so try both readings.
         return not (_fits(first, value[first.name]) and self._by_name.keys() >= value.keys()) and _fits(first, value)
 
     def _bind_object(self, value: dict[str, Any]) -> tuple[Any, ...]:

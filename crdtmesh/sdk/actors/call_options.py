@@ -36,7 +36,7 @@ def _result_check(kind: Any) -> Check:
     return _class_check(kind) if isinstance(kind, type) else check_for(kind, is_result=True)
 
 
-@functools.lru_cache(1_024)  # only for classes: unions are equal regardless of their order
+@functools.lru_cache(1_024)  # unions are not cached: `A | B` equals `B | A`, but their checks may differ
 def _class_check(kind: Any) -> Check:
     return check_for(kind, is_result=True)
 

@@ -91,10 +91,10 @@ def _class_check(kind: type, scope: _Scope) -> Check | None:
 
 
 def _rank(annotation: Any) -> int:
-    """The order in which a union tries its members: a value that fits as it is stays unconverted."""
-    if annotation is float:  # also accepts an integer
+    """Returns a sort key for a union's members, so that those which take a value unconverted are tried first."""
+    if annotation is float:  # after `int`, because the check for float also accepts an integer
         return 1
-    # these also accept a date and a number, respectively
+    # These come last, because `datetime` also accepts a date, and `Decimal` also accepts a number.
     if annotation is dt.datetime or annotation is decimal.Decimal:
         return 3
     return (
@@ -192,7 +192,8 @@ def _any_of(checks: tuple[Check, ...], annotation: Any) -> Check:
             except Mismatch:
                 continue
         if is_optional:
-            return checks[named[0] is type(None)](value)  # raises with the field or the format that is wrong
+            # repeat the check of the type other than None, because its error names the wrong field or format
+            return checks[named[0] is type(None)](value)
         raise _mismatch(str(annotation).replace("typing.", ""), value)
 
     return check
@@ -259,7 +260,7 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
         try:
             return kind(**{name: checks[name](item) for name, item in value.items()})
         except (KeyError, TypeError, ValueError):
-            pass  # the checks below name the field
+            pass  # fall through to the slower checks below, whose errors name the field
         for name in value:
             if name not in checks:
                 raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(name, checks)}")

@@ -19,8 +19,8 @@ from crdtmesh.sdk.actors.own_name import Others, OwnName
 from crdtmesh.sdk.transport.refs import ActorRef
 
 if TYPE_CHECKING:
-    # With a default, `ctx: Context` is complete; `ctx: Context[ORSet[str]]` gives the state's type. The standard
-    # library has this from Python 3.13 on.
+    # The type variables have defaults, so that both `ctx: Context` and `ctx: Context[ORSet[str]]` pass a type check.
+    # `typing` supports defaults only from Python 3.13, hence `typing_extensions`.
     from threading import Event
 
     from typing_extensions import TypeVar
@@ -112,7 +112,7 @@ class Context(Generic[StateT]):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The request headers of a call to a contract, by lower-case name.
+        """The request headers, by lower-case name, if the call came through a contract (a user's gRPC service).
 
         Repeated headers are joined with commas, and values of names that end with `-bin` are base64. Credentials are
         not included.
@@ -147,17 +147,23 @@ class Context(Generic[StateT]):
 
     @property
     def failure(self) -> str:
-        """In a reply action (`broadcast(answers=)`): why the message became a dead letter; empty if it was handled."""
+        """Why a subscriber could not handle a durable message, which became a dead letter; empty if it succeeded.
+
+        Set only in the action that receives subscribers' results (`broadcast(answers=...)`).
+        """
         return self.metadata.get(FAILURE_METADATA, "")
 
     @property
     def message_id(self) -> str:
-        """In a reply action (`broadcast(answers=)`): the `message_id` of the message that this reply belongs to."""
+        """The `message_id` of the broadcast to which a subscriber's result belongs.
+
+        Set only in the action that receives these results (`broadcast(answers=...)`).
+        """
         return self.metadata.get(MESSAGE_METADATA, "")
 
     @property
     def is_shutting_down(self) -> bool:
-        """Whether the host or its node has begun to shut down. Any thread may ask.
+        """Whether the host or its node has begun to shut down. It may be read from any thread.
 
         A job then has the drain timeout to finish. After that it is cancelled and starts again on another host, so a
         long job should save its progress when this becomes true.
@@ -345,7 +351,7 @@ class Context(Generic[StateT]):
         self._asked().forward(actor, action, parent)
 
     def set_header(self, name: str, value: str | bytes) -> None:
-        """Sets a response header for a call to a contract. Other callers do not receive it.
+        """Sets a response header. It is sent only if the call came through a contract (a user's gRPC service).
 
         A stream's headers are sent with its first response, or earlier if the action waits for a request.
 

@@ -95,9 +95,11 @@ def _member_of(kind: type[enum.Enum]) -> Check:
             return value
         if type(value) in kinds:  # so that True is not taken for 1
             try:
-                return kind(value)  # also combinations of flags, and what `_missing_` accepts
+                # the constructor also accepts combined flags, and values that the enum's `_missing_` maps
+                return kind(value)
             except (TypeError, ValueError):
-                if (text := json.dumps(value, default=repr)) in by_text:  # a tuple or a Decimal
+                # a member whose value changes type in JSON, such as a tuple or a Decimal
+                if (text := json.dumps(value, default=repr)) in by_text:
                     return by_text[text]
         raise mismatch(expected, value)
 
@@ -111,7 +113,8 @@ def _model_of(kind: Any) -> Check:
         if isinstance(value, kind):
             return value
         try:
-            # In JSON mode a strict model also accepts a date as a string.
+            # Validate from JSON text, because only then does a strict Pydantic model accept a date that is given as a
+            # string.
             return kind.model_validate_json(payloads.unwrap(payloads.encode_object(value)[1]), **options)
         except payloads.PayloadError:
             raise mismatch(f"JSON for {kind.__name__}", value) from None

@@ -1,4 +1,4 @@
-"""Builds Spawn's messages for the effects that a turn requests. `Context` documents each effect."""
+"""Builds the protobuf messages (Spawn's protocol) for a turn's effects. `Context` documents each effect."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class RequestedEffects:
         call_id: str,
         metadata: Mapping[str, str] | None,
     ) -> None:
-        """See `Context.effect`."""
+        """Adds a one-way call that starts after the turn is committed; see `Context.effect`."""
         _check_target(target.name, action)
         if len(self.workflow.effects) >= EFFECTS_MAX:
             raise ValueError(f"at most {EFFECTS_MAX} effects a turn; use a broadcast, or fan out in several steps")
@@ -67,7 +67,7 @@ class RequestedEffects:
         self.workflow.effects.add().request.CopyFrom(request)
 
     def broadcast(self, topic: str, payload: Any, *, action: str, keep: bool, answers: str, message_id: str) -> None:
-        """See `Context.broadcast`."""
+        """Sets the one message that the turn publishes after it is committed; see `Context.broadcast`."""
         if not topic or self.workflow.HasField("broadcast"):
             raise ValueError(f"expected one broadcast a turn, with a topic, got {topic!r:.64}; use ctx.effect for more")
         if answers and not keep:
@@ -81,12 +81,12 @@ class RequestedEffects:
         self.workflow.broadcast.CopyFrom(message)
 
     def pipe(self, actor: str, action: str, parent: str) -> None:
-        """See `Context.pipe`. Replaces an earlier forward."""
+        """Sends the turn's result on to another actor, in place of any earlier pipe or forward; see `Context.pipe`."""
         _check_target(actor, action)
         self.workflow.pipe.CopyFrom(protocol_pb2.Pipe(actor=actor, action_name=action, register_ref=parent))
 
     def forward(self, actor: str, action: str, parent: str) -> None:
-        """See `Context.forward`. Replaces an earlier pipe."""
+        """Sends the call on to another actor, in place of any earlier pipe or forward; see `Context.forward`."""
         _check_target(actor, action)
         self.workflow.forward.CopyFrom(protocol_pb2.Forward(actor=actor, action_name=action, register_ref=parent))
 
@@ -132,7 +132,7 @@ def job_metadata(
     metadata: Mapping[str, str] | None,
     priority: int = 0,
 ) -> dict[str, str]:
-    """Returns the metadata that makes a delayed call a job. An empty id is replaced by a random id.
+    """Returns the metadata that marks a durable call as a job. An empty id is replaced by a random id.
 
     Raises:
         ValueError, TypeError: a duration or the priority is invalid.

@@ -116,7 +116,10 @@ class EventReader:
         return self._check(result)
 
     def _renamed(self, stored: Any) -> Any:
-        """Parses a protobuf message of an earlier name as the present class. Other values are returned as they are."""
+        """Parses a protobuf message that was stored under its class's earlier name as the present class.
+
+        Other values are returned unchanged.
+        """
         if not (hasattr(self._kind, "DESCRIPTOR") and hasattr(stored, "DESCRIPTOR")):
             return stored
         from google.protobuf.message import DecodeError
@@ -129,4 +132,4 @@ class EventReader:
 
 
 class UpcastFailed(Exception):
-    """An upcaster raised an exception, which is the cause of this one."""
+    """An `upcast=` function, which converts stored events, raised an exception. See `__cause__`."""

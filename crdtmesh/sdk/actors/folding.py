@@ -29,7 +29,7 @@ REBUILD_ACTION: Final = "crdtmesh.rebuild"
 
 
 class RebuildRefused(Exception):
-    """A rebuild would lose a change. The state is unchanged."""
+    """Rebuilding the state from its events would lose a change that no event records. The state is unchanged."""
 
 
 class _Replay:
@@ -77,7 +77,7 @@ class _Replay:
             self.state = fold(self._user, self._appliers, self.state, (stored,))
             self.count += 1
         elif event.action == REBUILD_ACTION:
-            self.loss = ""  # that rebuild has already discarded the change
+            self.loss = ""  # an earlier rebuild has already discarded any change that no event records
         else:
             self.loss = f"event {event.place} ({event.action}) changed the state without @applies"
 
@@ -109,7 +109,7 @@ def folding_methods(
         return replay.count
 
     async def fold_old(self: object, ctx: Context[Any]) -> None:
-        """Gives the node the base snapshot for the events that it is about to truncate."""
+        """Computes the state after the events that the node is about to delete. Later rebuilds start from it."""
         assert ctx.journal is not None
         place = int(ctx.metadata.get(FOLD_METADATA, "0"))
         if place:

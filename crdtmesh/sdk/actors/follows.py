@@ -27,12 +27,16 @@ from crdtmesh.wire import payloads
 
 _NAME: Final = f"{EVENT_METADATA}.name"
 
-# Names of unwanted events that one handler remembers, to save the search through the subclasses.
+# Limit on the cached names of events that a handler does not accept. The cache saves searching the subclasses again for
+# each such event.
 _IGNORED_MAX: Final = 1_024
 
 
 class _EventClasses:
-    """The classes that a handler takes. Subclasses are looked up when needed, because they may be defined later."""
+    """The event classes that a `@follows` handler accepts.
+
+    Their subclasses are looked up on demand, because they may be defined after the handler.
+    """
 
     def __init__(self, kinds: Sequence[type]) -> None:
         self._kinds = kinds
@@ -47,7 +51,8 @@ class _EventClasses:
             for kind in kinds:
                 kinds += kind.__subclasses__()
                 if name in EventReader.names_of(kind):
-                    self._readers[name] = EventReader(kind)  # the last one wins: `slots=True` defines a class twice
+                    # keep the last match: `@dataclass(slots=True)` replaces a class, and both versions are listed
+                    self._readers[name] = EventReader(kind)
             if name not in self._readers and len(self._ignored) < _IGNORED_MAX:
                 self._ignored.add(name)
         return self._readers.get(name)
@@ -86,7 +91,7 @@ def taking_events(
     if classes is None:
         return signature, method, ()
 
-    @functools.wraps(method)  # its annotations are read for schemas
+    @functools.wraps(method)  # keeps the method's annotations, from which the JSON Schemas are built
     def call(user: Any, ctx: Context[Any], stored: Any) -> Any:
         name = ctx.metadata.get(_NAME)
         reader = None if name is None else classes.reader(name)
@@ -103,7 +108,9 @@ def taking_events(
 
 
 def checking_methods(handlers: Mapping[str, tuple[Signature, Callable[..., Any]]]) -> dict[str, Callable[..., Any]]:
-    """Returns the built-in action `CHECK_EVENTS_ACTION` by its name, or nothing if no handler's events have upcasters.
+    """Returns the built-in action that tests a projection's `upcast=` functions on stored events, by its name.
+
+    The result is empty if no handler accepts an event class with such a function.
 
     Args:
         handlers: the signature and the method of each `@follows` handler, by name.
@@ -112,7 +119,7 @@ def checking_methods(handlers: Mapping[str, tuple[Signature, Callable[..., Any]]
     checked = {name: classes for name, classes in found.items() if classes is not None and classes.has_upcaster()}
 
     def check(self: object, ctx: Context[Any], page: Any) -> str:
-        """Returns the first failure of an upcaster on these events, or an empty string."""
+        """Converts a page of stored events with their `upcast=` functions. Returns the first error, or ""."""
         del self, ctx
         for event in page.events:
             reader = checked[event.action].reader(event.name) if event.action in checked else None

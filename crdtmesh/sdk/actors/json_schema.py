@@ -23,7 +23,8 @@ from crdtmesh.sdk.actors.system import ActionSpec, System
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.payloads import is_model
 
-# Limit on the schemas of one system, which share a message to the node. Further actions get no schema.
+# Limit on the total size of a system's schemas, because they are sent to the node in one message. Further actions get
+# no schema.
 _SIZE_BYTES_MAX: Final = 512 * 1024
 
 _PLAIN: Final[Mapping[Any, dict[str, Any]]] = {
@@ -72,7 +73,10 @@ def summary_of(documented: object) -> str:
 
 
 def argument_of(action: ActionSpec, found: Definitions) -> dict[str, Any] | None:
-    """Returns the argument's schema: that of a sole parameter, titled with its name, or an object for several."""
+    """Returns the JSON Schema of an action's argument, or None if the action has no parameter.
+
+    A single parameter gives its own schema, with its name as the title. Several parameters give an object.
+    """
     hints = hints_of(action.call)
 
     def field(parameter: inspect.Parameter) -> dict[str, Any]:
@@ -185,10 +189,11 @@ class Definitions:
         self.found[name] = {"type": "object", "properties": properties, "required": required}
 
     def _add_model(self, kind: Any) -> None:
-        """Adds Pydantic's own schema of a model, and those of the classes in it that are not there yet."""
+        """Adds the schema that Pydantic generates for a model, and the schemas of its nested classes that are new."""
         schema = kind.model_json_schema(ref_template="{model}")
         inner = schema.pop("$defs", {})
-        root = schema.get("$ref") or kind.__name__  # a model that contains itself is among the definitions
+        # for a recursive model, Pydantic returns only a `$ref` into the definitions
+        root = schema.get("$ref") or kind.__name__
         inner.setdefault(root, schema)
         keys = {name: (name, json.dumps(_reachable(name, inner), default=repr)) for name in inner}
         new = [name for name in inner if keys[name] not in self._names]
@@ -200,7 +205,10 @@ class Definitions:
 
 
 def _reachable(name: str, definitions: Mapping[str, Any]) -> list[Any]:
-    """Returns a definition and all that it refers to. Two classes of one name are the same only if these are equal."""
+    """Returns a definition and all definitions that it refers to.
+
+    Comparing these lists tells whether two classes with the same name have the same schema.
+    """
     names = [name]
     for each in names:
         text = json.dumps(definitions[each], default=repr)
@@ -209,7 +217,10 @@ def _reachable(name: str, definitions: Mapping[str, Any]) -> list[Any]:
 
 
 def _placed(schema: Any, places: Mapping[str, str]) -> Any:
-    """Returns a schema whose references point to the given places. Mappings of discriminators are left out."""
+    """Returns a copy of a schema with each `$ref` rewritten by `places`.
+
+    Pydantic's `discriminator` entries are dropped, because they also hold references.
+    """
     if isinstance(schema, list):
         return [_placed(each, places) for each in schema]
     if not isinstance(schema, dict):

@@ -18,7 +18,7 @@ _UNSET: Final = object()
 
 
 class StateUnreadable(ValueError):
-    """A state that other code wrote doesn't fit the declared class. The turn changed nothing."""
+    """A stored state doesn't fit the declared class, as after a change of that class. The turn changed nothing."""
 
 
 class OpaqueType:

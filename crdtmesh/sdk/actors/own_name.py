@@ -22,7 +22,7 @@ class Others(Protocol):
         ...
 
     def history(self) -> AsyncGenerator[Any, None]:
-        """The pages of this actor's own history."""
+        """Yields the running actor's own event history, page by page."""
         ...
 
 
@@ -39,7 +39,7 @@ class OwnName(str):
 
     @classmethod
     def of(cls, name: str, action: str, calls: Others | None) -> Self:
-        """Creates the name for one turn.
+        """Creates the value of `ctx.actor` for one turn.
 
         Args:
             name: the actor's name.

@@ -1,4 +1,4 @@
-"""Response headers, trailers and gRPC statuses that an action sends to the callers of its contract."""
+"""Response headers, trailers and gRPC statuses, for calls that come through a contract (a user's gRPC service)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.response_fields import BINARY_SUFFIX, FIELDS_SIZE_BYTES_MAX, check_field, size_of
 
 MESSAGE_CHARS_MAX: Final = 2_000
-"""Limit on the message of a status; the same as for other failures."""
+"""Limit on the message of a `StatusError`. It equals the limit on the messages of other failures."""
 
 
 class Response:
@@ -57,7 +57,7 @@ class Response:
         fields[name] = value
 
     def write(self, item: pb.StreamItem, *, is_last: bool) -> None:
-        """Adds the unsent headers to an item, and also the trailers if it is the last item."""
+        """Copies the unsent headers into a response message, and also the trailers if it is the call's last message."""
         if self.headers:
             item.headers.update(self.headers)
             self.headers = {}
@@ -75,7 +75,7 @@ def read_headers(text: str) -> Mapping[str, str]:
 
 
 def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
-    """Stores an answer in an item, or a `StatusError` that the action returned or yielded instead.
+    """Puts what an action returned or yielded, which may be a `StatusError`, into a response message.
 
     Raises:
         PayloadError: the answer can't be serialized.
@@ -90,7 +90,7 @@ def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
 
 
 def answered(response: Response | None, result: Any, *, is_delegated: bool) -> Any:
-    """Wraps a result in a `StreamItem` if the caller needs its headers, trailers or status, or else returns it.
+    """Returns an action's result, wrapped in a `StreamItem` if it must carry headers, trailers or a gRPC status.
 
     Args:
         response: the turn's headers and trailers.
@@ -114,7 +114,10 @@ def answered(response: Response | None, result: Any, *, is_delegated: bool) -> A
 
 
 def refused(response: Response | None, error: BaseException) -> pb.StreamItem | None:
-    """Returns the item for a `StatusError` raised in a call through a contract, or None for an ordinary failure."""
+    """Returns the response message for a raised `StatusError`, if the call came through a gRPC contract.
+
+    Returns None in all other cases, which are reported as ordinary failures.
+    """
     if response is None or not response.is_contract_call or not isinstance(error, StatusError):
         return None
     item = pb.StreamItem(is_end=True)

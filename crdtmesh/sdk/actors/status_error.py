@@ -34,7 +34,7 @@ StatusCode: TypeAlias = Literal[
 STATUS_NUMBERS: Final = {name: number for number, name in enumerate(get_args(StatusCode), 1)}
 
 DETAILS_SIZE_BYTES_MAX: Final = 2 * 1024
-"""Details are sent as base64 in trailers, and gRPC clients accept only 8 KiB of trailers."""
+"""Limit on a `StatusError`'s details. They are sent as base64 in trailers, of which gRPC clients accept 8 KiB."""
 
 
 class StatusError(Exception):

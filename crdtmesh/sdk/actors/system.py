@@ -91,7 +91,7 @@ class ActionSpec:
 
     @property
     def takes_steps(self) -> bool:
-        """Whether a call may take several turns."""
+        """Whether the action streams requests or responses, so that one call runs as several turns."""
         return self.is_stream or self.reads_requests
 
 
@@ -335,7 +335,10 @@ def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:
 
 
 def _projection_state(actor_class: type, options: _Options) -> tuple[OpaqueType, tuple[str, bytes]]:
-    """Returns a projection's state type and initial state. A stateless one gets a dict, which carries its offsets."""
+    """Returns the state type and the initial state of an actor that uses `@follows`.
+
+    A stateless actor gets an empty dict, because its position in each followed history is stored with its state.
+    """
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()
     if isinstance(options.state, OpaqueType) and PLACEMENT_TAG not in options.settings:
@@ -399,13 +402,13 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
 
 
 def _positional(method: Callable[..., Any], signature: Signature) -> Callable[..., Any]:
-    """The method, callable with all arguments by position."""
+    """Wraps a method so that its keyword-only parameters can be passed by position too."""
     keywords = [parameter.name for parameter in signature.parameters if parameter.is_keyword_only]
     if not keywords:
         return method
     count = 2 + len(signature.parameters) - len(keywords)
 
-    @functools.wraps(method)  # its annotations are read for schemas
+    @functools.wraps(method)  # keeps the method's annotations, from which the JSON Schemas are built
     def call(*arguments: Any) -> Any:
         return method(*arguments[:count], **dict(zip(keywords, arguments[count:], strict=True)))
 

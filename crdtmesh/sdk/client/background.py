@@ -13,12 +13,12 @@ import os
 import threading
 from typing import Final
 
-# Closing a connection takes milliseconds. The limit keeps a program from hanging at exit.
+# How long the program waits at exit for connections to close. That normally takes milliseconds.
 _END_TIMEOUT_S: Final = 1.0
 
 _lock: Final = threading.Lock()
 _loops: Final[dict[int, asyncio.AbstractEventLoop]] = {}
-"""Keyed by process id, because a forked process inherits this dictionary but not the thread."""
+"""The background loop, by process id. A forked child inherits this dict but not the thread, so it needs its own."""
 
 
 def background_loop() -> asyncio.AbstractEventLoop:

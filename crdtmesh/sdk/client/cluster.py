@@ -1,5 +1,5 @@
 # ruff: noqa: ASYNC109 - timeouts here are sent to the node as deadlines
-"""A node's answers about the mesh and about itself, as plain dataclasses."""
+"""Queries about the mesh and the connected node, and the dataclasses that they return."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ class ActionTimes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionSchema:
-    """The JSON Schemas of an action's argument and result, as text that is empty if there is none, and its summary."""
+    """The JSON Schemas of an action's argument and result, and the first line of its docstring.
+
+    A schema is JSON text, or empty if the action has no argument or result.
+    """
 
     action: str
     argument: str
@@ -41,8 +44,8 @@ class ActionSchema:
 class ActorInfo:
     """An actor that some live node hosts; `nodes` names the nodes that have a host for it.
 
-    `lost` names the nodes that had a host when they became unreachable. Schemas are available for actions whose host on
-    the queried node has reported them.
+    `lost` names the nodes that had a host when they became unreachable. `schemas` is filled only if a host on the
+    queried node has reported them.
     """
 
     system: str
@@ -106,7 +109,10 @@ class Member:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatus:
-    """A node's view of one peer. `awaits_repair` means that deltas to it were dropped and not yet repaired."""
+    """A node's view of one peer.
+
+    `awaits_repair` means that updates for the peer were dropped, and anti-entropy has not resent them yet.
+    """
 
     name: str
     is_linked: bool
@@ -296,7 +302,9 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EntryWriter:
-    """The dots that a node knows of one replica id, which is one run of one node.
+    """What a node knows about one writer of an entry.
+
+    A writer is a replica id, which a node draws anew at each start. A dot is the sequence number of one of its changes.
 
     Attributes:
         replica_id: in hex.

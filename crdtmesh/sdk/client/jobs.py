@@ -28,12 +28,12 @@ from crdtmesh.sdk.transport.unary import Unary
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, kept_calls_pb2
 
 _WAIT_S: Final = 20.0
-"""A node answers a waiting client at least this often, so that the client notices a dead node."""
+"""The longest that one request waits for a job (long polling), so that the client notices a dead node."""
 
 _TRANSIENT: Final = (CallTimeout, ConnectionLost, NodeDraining, NotConnected)
 
 _UNKNOWN_JOB: Final = " is not known here"
-"""Part of a node's message for an unknown id. Its error code is that of any invalid request, in every release."""
+"""The text by which the error for an unknown job id is recognized. It has no error code of its own."""
 
 _OPEN: Final = ("waiting", "running")
 
@@ -50,7 +50,7 @@ class JobStep(NamedTuple):
     text: str
 
     def __str__(self) -> str:
-        """Such as `40 % sound`."""
+        """Formats the step, for example as `40 % sound`."""
         return f"{self.fraction:.0%} {self.text}".replace("%", " %").rstrip()
 
 
@@ -114,7 +114,8 @@ class Job(OfBoth[AnyMode]):
             if loop.time() >= until_s:
                 message = f"job {self.id} is still {state.phase}; ask for its result later"
                 raise CallTimeout(message, outcome="unknown")
-            request.seen = state.version  # an older node ignores `until_end`, and waits for the next change
+            # for older nodes, which ignore `until_end` and respond when the version differs from `seen`
+            request.seen = state.version
         if state.phase == "failed":
             raise error_in(state)
         return answer_as(state.answer.type_url, state.answer.value, self._returns, state.action)
@@ -198,7 +199,8 @@ async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) ->
             if not isinstance(error, _TRANSIENT) or loop.time() + pause_s >= until_s:
                 raise
         if may_have_arrived and hasattr(request, "metadata"):
-            request.metadata.pop(JOB_NEW_METADATA, None)  # another node may have the job by now
+            # the retry must not claim that the id is new, because the first attempt may have created the job
+            request.metadata.pop(JOB_NEW_METADATA, None)
         await asyncio.sleep(pause_s)
 
 

@@ -109,8 +109,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             actor: name of the actor.
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
-                means no argument. To pass null, use a proxy: `client.actor("shops",
-                "till").set(None)`.
+                means no argument. To pass null, use a proxy: `client.actor("shops", "till").set(None)`.
             parent: the template that the actor is an instance of; it is spawned if necessary.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.

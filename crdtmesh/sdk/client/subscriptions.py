@@ -19,10 +19,10 @@ from crdtmesh.sdk.transport.shortcut import open_stream
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 
-# How long a reader that leaves waits for the node to take its last acknowledgements.
+# How long a closing subscription waits for the node to receive its last acknowledgements.
 _CLOSE_S: Final = 1.0
 
-# While more messages are buffered, acknowledgements are collected for this long, up to this size.
+# While received messages are still unread, acknowledgements are batched for this long, up to this size.
 _BATCH_S: Final = 0.001
 _BATCH_BYTES: Final = 256 << 10
 
@@ -51,7 +51,7 @@ class ChannelMessage(_Sent):
 
     @classmethod
     def kept(cls, value: Any, publisher: ActorRef, operation_id: str, take: Take) -> ChannelMessage:
-        """Returns a message that is redelivered until it is accepted."""
+        """Creates a message of a named subscription, whose `accept` and `reject` report to the node through `take`."""
         message = cls(value, publisher, 0)
         message.operation_id, message._take = operation_id, take
         return message
@@ -88,7 +88,7 @@ class ChannelMessage(_Sent):
 
 
 class _AtOnce:
-    """An awaitable without a result. Awaiting it only lets other tasks run."""
+    """The result of `accept` and `reject`. Awaiting it is optional, and only lets other tasks run."""
 
     def __await__(self) -> Generator[Any, None, None]:
         yield from asyncio.sleep(0).__await__()
@@ -101,7 +101,7 @@ class _ConsumeStream:
         self._call = call
         self._loop = asyncio.get_running_loop()
         self._unread: deque[actors_pb2.KeptMessage] = deque()
-        # The ids of messages that the program has seen and not answered.
+        # The ids of messages that the program has read but not yet accepted or rejected.
         self._unanswered: set[int] = set()
         self._unsent: deque[actors_pb2.Taken] = deque()
         self._has_unsent = asyncio.Event()

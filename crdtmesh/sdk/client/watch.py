@@ -83,12 +83,12 @@ class WatchEvent:
 
     @property
     def name(self) -> str:
-        """The key without its template, to pass to other calls together with `parent`."""
+        """The key without the template prefix that an instance's key has. Pass it to other calls with `parent`."""
         return split_entry_key(self.key)[0]
 
     @property
     def parent(self) -> str:
-        """The template, when this is the state of an instance; else empty."""
+        """The name of the template, if this entry is the state of one of its instances; otherwise empty."""
         return split_entry_key(self.key)[1]
 
 
@@ -160,7 +160,8 @@ class _Shown:
     def __init__(self) -> None:
         self._values: dict[tuple[str, str, str], PlainValue] = {}
         self._sets: dict[tuple[str, str, str], WatchedSet] = {}
-        # Until a snapshot is seen, an unknown entry may have a value that only an earlier watch delivered.
+        # A watch that resumes from a token gets no snapshot. It then does not know the previous value of an entry that
+        # it has not seen, and cannot compute the full value from a change.
         self._is_snapshot_seen = False
 
     def complete(self, event: WatchEvent) -> WatchEvent:
@@ -173,7 +174,8 @@ class _Shown:
         elif event.change is None:
             self._sets.pop(entry, None)
             self._values.pop(entry, None)
-            if type(event.value) in (tuple, dict):  # opaque states are always sent in full
+            # remember only possible sets and maps; other values are always sent in full
+            if type(event.value) in (tuple, dict):
                 self._values[entry] = event.value
         elif entry in self._values or self._is_snapshot_seen:
             before = self._values.get(entry)
@@ -192,9 +194,13 @@ class _Shown:
 
 
 def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> Iterator[WatchEvent]:
-    """Coalesces responses into events. Only the last event has the new resume token; the others have `before`."""
+    """Converts responses to events, and merges consecutive changes of the same entry.
+
+    Only the last event gets the new resume token. The others get the previous token, `before`, so that resuming from
+    them skips nothing.
+    """
     runs: list[list[WatchEvent]] = []
-    # For each entry, the latest run of changes, to which a further change can be added.
+    # For each entry, its latest list of consecutive changes, to which a further change can be appended.
     open_runs: dict[tuple[str, str, str], list[WatchEvent]] = {}
     for response in responses:
         if response.snapshot_begins:
@@ -218,9 +224,10 @@ def _events(responses: Sequence[state_pb2.WatchStateResponse], before: str) -> I
 
 
 def _fewest(run: list[WatchEvent]) -> list[WatchEvent]:
-    """Merges the changes of one entry into one event, or into two events if the last change undoes the others.
+    """Merges consecutive changes of one entry into one event, or into two if they cancel out.
 
-    In that case a single event would be an empty change, and no event would hide an entry that the changes created.
+    If they cancel out, one merged event would report no change. Dropping that event is wrong too, because the changes
+    may have created the entry.
     """
     if len(run) == 1:
         return run

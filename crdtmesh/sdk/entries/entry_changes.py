@@ -38,7 +38,7 @@ class EntryChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EntryChanges:
-    """The last changes of an entry, oldest first, and the revisions of an actor's state by number."""
+    """An entry's last changes, oldest first. For an actor with `revisions=`, also its saved states by number."""
 
     system: str
     key: str

@@ -68,7 +68,8 @@ async def history_pages(
         backoff.reset()
         answered_at = asyncio.get_running_loop().time()
         if life not in (0, page.life):
-            # The actor was deleted and recreated, so read the new generation from its start.
+            # The actor was deleted and recreated, and its sequence numbers have restarted. Read the new history from
+            # its start.
             life, request.after = page.life, 0
             continue
         life = page.life

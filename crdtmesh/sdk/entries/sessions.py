@@ -1,4 +1,4 @@
-"""Session guarantees: tracks a client's reads and updates by the tokens in their responses."""
+"""Session guarantees (read-your-writes, monotonic reads), based on the tokens in a node's responses."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Session:
         return list(self._tokens.get(system, ()))
 
     def saw(self, system: str, token: str, *, before: Collection[str] | None = None, has_awaited: bool = False) -> None:
-        """Records the token of a response, and drops the older tokens that it covers.
+        """Records the token of a response, and drops the older tokens that it makes redundant.
 
         Args:
             system: the system that was queried.

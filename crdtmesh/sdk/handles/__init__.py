@@ -1,1 +1,1 @@
-"""Handles of replicated states: `client.counter("shops", "milk")`, whose methods are the operations of the type."""
+"""Handles: objects for one replicated entry, such as `client.counter("shops", "milk")`, with its type's operations."""

@@ -43,7 +43,7 @@ KEY_PREFIX: Final = "lock/"
 TTL_S: Final = 15.0
 
 TTL_S_MIN: Final = 1.0
-"""The shortest ttl that fits three renewals, each with a round trip and a disk write on a majority."""
+"""The shortest allowed ttl. It must fit three renewals, each with a round trip and a disk write on a majority."""
 
 # Renewals per ttl. The lock survives a failed renewal, because there is time for another attempt.
 _RENEWALS: Final = 3
@@ -95,10 +95,11 @@ class Lock:
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
         self._until = 0.0
-        # An attempt is in flight, or its outcome is unknown.
+        # True while an attempt to acquire the lock is in flight or has an unknown outcome, so the lock may be ours.
         self._may_have_it = False
         self._renewal: asyncio.Task[None] | None = None
-        # The task that runs under the lock, and its count of cancellation requests when it entered.
+        # The task inside `async with`, which is cancelled if the lock is lost. `_cancelled` is its `cancelling()` count
+        # on entry, which tells that cancellation from others.
         self._holder: asyncio.Task[object] | None = None
         self._cancelled = 0
         self._lost = ""
@@ -159,7 +160,8 @@ class Lock:
         try:
             return await self._try()
         except asyncio.CancelledError:
-            # Release it, because otherwise other programs would wait for the whole ttl.
+            # The cancelled attempt may have acquired the lock. Release it, or other programs would wait for the whole
+            # ttl.
             if self._may_have_it:
                 await self._release()
             raise
@@ -187,7 +189,8 @@ class Lock:
                 self._until = (began_at if maybe_since is None else maybe_since) + self._ttl
                 self._renewal = asyncio.create_task(self._renew())
                 return self.token
-            if written.applied:  # an earlier attempt acquired it, and it has expired since
+            # this is the stored reply to an earlier attempt, whose lock has expired; retry under a new id
+            if written.applied:
                 self._me = f"{self._me.rpartition('/')[0]}/{self._rng.getrandbits(64):016x}"
             if self._is_late(clock() - came_at):
                 raise LockTaken(f"lock {self} is held by {written.value or 'others'}")

@@ -38,7 +38,10 @@ class Handles(abc.ABC, Generic[Mode]):
 
     @abc.abstractmethod
     def _others(self) -> Iterator[StateClient]:
-        """Cycles endlessly through the addresses, starting at the next. Each client opens its own connections."""
+        """Yields a client for each address in turn, endlessly, starting after the connected address.
+
+        These clients open their own connections, so that a lock can be renewed while the main connection hangs.
+        """
 
     def lock(self, system: str, name: str, *, ttl: float = TTL_S, wait: float | None = None) -> Lock:
         """Returns a lock for one use: `async with client.lock("shops", "stocktaking") as token:`, or `with`.

@@ -41,7 +41,7 @@ Path: TypeAlias = Sequence[str | int]
 """Keys and indices, from the root of a document."""
 
 _RESET: Final = frozenset({"RWSet", "GSet", "TwoPhaseSet", "RWMap"})
-"""Types whose operation for clearing is called `reset`, because it also forgets removals."""
+"""The types whose `clear` is sent as the operation `reset`."""
 
 
 class Clearable(Handle[Mode, Value]):
@@ -255,7 +255,7 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
 
 class VoteHandle(Handle[Mode, dict[str, int]]):
-    """A `Vote`: one ballot per run of a node."""
+    """A `Vote`: a yes/no poll in which each node casts one ballot. A restarted node counts as a new voter."""
 
     @method
     async def vote(self, ballot: bool) -> dict[str, int]:

@@ -23,7 +23,10 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 _ARGUMENTS_MAX: Final = 1_024
 _ARGUMENTS_SIZE_BYTES_MAX: Final = 128
-"""Limits of the cache of parsed arguments, per actor and action: about 400 KiB. Only immutable values are cached."""
+"""Limits of each action's cache of parsed arguments: number of payloads, and size of one (400 KiB in all).
+
+Only immutable values are cached.
+"""
 
 _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
@@ -50,7 +53,8 @@ class ActorRecord:
         self.state: LiveState | None = None
         self.opaque: OpaqueCopy | None = None
         self.is_busy = False
-        # Bounded by the node, which bounds each actor's mailbox and the turns that a host may hold.
+        # This queue needs no limit of its own, because the node limits each mailbox and the turns that it sends to a
+        # host.
         self.queue: deque[Turn | StateChange | OpaqueChange] = deque()
         self.forget()
 
@@ -88,7 +92,7 @@ class ActorRecord:
 
 
 class Route:
-    """One action of one actor, identified on the stream by a pair of handles."""
+    """One action of one actor. The node refers to the actor and the action by numbers (handles) on the stream."""
 
     __slots__ = ("action", "arguments", "cell", "takes_steps")
 
@@ -118,7 +122,7 @@ class Route:
 
 
 class Turn(NamedTuple):
-    """A turn that can't start yet."""
+    """A turn that is queued because an earlier turn of its actor is still running."""
 
     route: Route
     turn: int
@@ -129,7 +133,7 @@ class Turn(NamedTuple):
 
 
 class StateChange(NamedTuple):
-    """An update of a replicated state, queued in order with the turns."""
+    """A new value or a change of an actor's CRDT state from the node. It is queued in order with the turns."""
 
     is_whole: bool
     value: PlainValue
@@ -138,7 +142,7 @@ class StateChange(NamedTuple):
 
 
 class OpaqueChange(NamedTuple):
-    """A full opaque state, queued in order with the turns."""
+    """A new opaque (single-writer) state of an actor from the node. It is queued in order with the turns."""
 
     state: actor_pb2.ActorState
 

@@ -1,4 +1,4 @@
-"""Outgoing answers of an actor host, kept as columns until the next message is built."""
+"""Buffers a host's results for the node, as one list per field, until the next message is built."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ STEP_CHARS_MAX: Final = 256
 
 _MESSAGE_CHARS_MAX: Final = 2_000  # limit on a failure's message: enough for an exception, but not for a state dump
 
-_FAILURES_PER_BATCH: Final = 128  # with a traceback, a failure takes up to 40 KiB
+_FAILURES_PER_BATCH: Final = 128  # failures per message; limited because each takes up to 40 KiB with its traceback
 
 
 class Answers:
-    """Finished answers that are not yet sent, and the handles of their type URLs on this stream."""
+    """The results of turns that are not sent yet, and the numbers that stand for their type URLs on this stream."""
 
     __slots__ = ("_effects", "_failures", "_mutations", "_names", "_payloads", "_steps", "_turns", "_type_urls")
 
@@ -95,7 +95,7 @@ class Answers:
                 for turn, size in zip(turns, sizes, strict=True)
             ]
         for cut in cuts_by_size(sizes):
-            # A column of zeros or empty bytes is left out.
+            # To save bytes, a field is omitted if it is zero or empty for all turns of the message.
             column = self._names.of_all(type_urls[cut])
             new = self._names.take_new()
             yield pb.HostBatch(

@@ -15,7 +15,10 @@ import threading
 from typing import Final
 
 _CHECKS: Final = 20
-"""Number of checks per time limit. A call that holds the GIL counts as one missed check, however long it takes."""
+"""How often the loop is checked within one time limit. The host ends after this many missed checks in a row.
+
+A call that holds the GIL also stops the checking thread, so it counts as one missed check however long it takes.
+"""
 
 
 class BlockingWatch:

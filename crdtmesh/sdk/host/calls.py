@@ -29,7 +29,11 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 IN_FLIGHT_MAX: Final = 16_384
-"""Equal to the host's limit on open turns. With less, nested calls could deadlock while they wait for capacity."""
+"""Limit on the calls from turns to other actors that are in flight.
+
+It equals the host's limit on open turns. With less, waiting turns could use up all slots while the turns that they wait
+for need one.
+"""
 
 
 JOB_TIMEOUT_S: Final = 10.0
@@ -91,7 +95,7 @@ class TurnCalls:
         return proxy_of(self, system, name, parent, timeout)
 
     def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
-        """The pages of this actor's own history."""
+        """Yields the running actor's own event history, page by page."""
         stream, deadline = self._host.stream, self._deadline
 
         async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Metadata = ()) -> Any:  # noqa: ASYNC109

@@ -23,11 +23,11 @@ log = logging.getLogger("crdtmesh.sdk.host")
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
 GRACE_S: Final = 1.0
-"""Time between SIGTERM and SIGKILL. The job of a child may start again on another host at any moment."""
+"""Time between SIGTERM and SIGKILL for child processes. It is short, because their job may restart elsewhere."""
 
 
 class ChildProcesses:
-    """The children of a process that is a host and nothing else. Create one for the process.
+    """Ends the child processes of handlers together with the host. Only for a process that runs nothing else.
 
     Args:
         is_supervised: a node started this process, so its session, if it leads one, holds nothing else.
@@ -51,7 +51,8 @@ class ChildProcesses:
                 self._guard.wait(2 * GRACE_S)
 
     def _start_guard(self, session: int) -> None:
-        marker = processes.new_marker("ACTOR_HOST")  # unknown `CRDTMESH_*` names are errors
+        # no `CRDTMESH_` prefix, because settings reject unknown variables with it
+        marker = processes.new_marker("ACTOR_HOST")
         reader, self._pipe = os.pipe()
         os.set_blocking(self._pipe, False)
         try:
@@ -68,14 +69,15 @@ class ChildProcesses:
         os.environ[marker] = "1"
 
     def _before_fork(self) -> None:
-        # A signal that reaches the fork before `_in_fork` would go to the host through the shared wakeup descriptor.
+        # Block the stop signals until `_in_fork` has reset the child's handlers. Until then the child shares asyncio's
+        # wakeup descriptor, so a signal for the child would stop the host.
         self._forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
     def _unblock(self) -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, self._forking.mask)
 
     def _in_fork(self) -> None:
-        if self._pipe is not None:  # a fork of a fork keeps the signal handlers that its parent chose
+        if self._pipe is not None:  # only in a direct fork of the host; later forks keep their parent's signal handlers
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             signal.signal(signal.SIGINT, signal.default_int_handler)

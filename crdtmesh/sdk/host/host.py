@@ -44,11 +44,14 @@ log = logging.getLogger("crdtmesh.sdk.host")
 _CONNECT_TIMEOUT_S: Final = 2.0
 _PARENT_PERIOD_S: Final = 0.5
 _WARN_PERIOD_S: Final = 10.0
-# A launcher such as `uv run` forwards a signal that the terminal has sent already.
+# Two signals within this time count as one. At Ctrl-C, a launcher such as `uv run` forwards the signal that the
+# terminal has already sent, which must not force an immediate stop.
 _SAME_SIGNAL_S: Final = 0.5
-# Time after a second signal to tell the node that this host is leaving, so that its jobs are not charged for a crash.
+# After a second signal, the host takes this long to tell the node that it is leaving. Otherwise the node would count a
+# crash against each running job.
 _HURRIED_S: Final = 0.25
-# Time allowed for exit handlers. Python joins executor threads at exit, and a cancelled job may occupy one for hours.
+# The process is forced to exit this long after the host has stopped. Python joins executor threads at exit, and a
+# cancelled job may occupy one for hours.
 _EXIT_TIMEOUT_S: Final = 5.0
 
 
@@ -178,7 +181,10 @@ class Host:
 
 
 def _end_session(session: HostSession, leave_s: float) -> None:
-    """Ends a session whose time is up. If it was waiting for jobs, it first gets `leave_s` to return them."""
+    """Aborts a session whose drain timeout has passed.
+
+    If jobs are still running, the session first gets `leave_s` to tell the node to restart them elsewhere.
+    """
     asyncio.get_running_loop().call_later(leave_s if session.abandon_jobs() else 0, session.abort)
 
 
@@ -236,7 +242,7 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
 
             options.endpoint = own_endpoint()
         target_of(options.endpoint)
-        # For actions that create their own client. An endpoint that the operator has set takes precedence.
+        # Make a `Client()` in an action connect to this host's node, unless the operator has set another endpoint.
         os.environ["CRDTMESH_ENDPOINT"] = os.environ.get("CRDTMESH_ENDPOINT") or options.endpoint
         system = _load(options.system, options.parent_pid)
         if not system.actors:
@@ -318,14 +324,18 @@ def _stop_on_signals(host: Host) -> None:
             loop.call_soon_threadsafe(host.stop_now if is_second else host.stop)
 
     for number in STOP_SIGNALS:
-        # The loop's handler is replaced, but its wakeup descriptor stays: a signal may reach any thread.
-        if not IS_WINDOWS:  # there, the loop sets that descriptor by itself
+        # `add_signal_handler` is called only to install asyncio's wakeup descriptor, which wakes the loop even if the
+        # signal reaches another thread. `signal.signal` then replaces its handler.
+        if not IS_WINDOWS:  # on Windows, the loop installs the descriptor itself
             loop.add_signal_handler(number, lambda: None)
         signal.signal(number, stop)
 
 
 async def _wait_for_node(node: socket.socket, host: Host) -> None:
-    """Reports that the actors are loaded, and waits until the node has joined. Stops the host if the node exits."""
+    """Tells the parent node that the actors are loaded, and waits until it has joined the mesh.
+
+    Stops the host if the node exits first.
+    """
     loop = asyncio.get_running_loop()
     node.setblocking(False)
     try:
@@ -401,7 +411,7 @@ def parser() -> argparse.ArgumentParser:
         metavar="SECONDS",
         help="end with a stack trace when a handler blocks all others for so long; 0: never (%(default)s)",
     )
-    found.add_argument("--node-fd", type=int, help=argparse.SUPPRESS)  # between a node and its own host
-    found.add_argument("--reports-fd", type=int, help=argparse.SUPPRESS)  # between `reloading` and its hosts
+    found.add_argument("--node-fd", type=int, help=argparse.SUPPRESS)  # socket to the node that started this host
+    found.add_argument("--reports-fd", type=int, help=argparse.SUPPRESS)  # pipe to the `reloading` process
     found.add_argument("--parent-pid", type=int, metavar="PID", help="exit when the parent is no longer this process")
     return found

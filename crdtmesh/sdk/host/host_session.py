@@ -33,8 +33,9 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG, RETRY_TAG
 
 TURNS_OPEN_MAX: Final = 16_384
-"""The host stops reading the stream above this number of unanswered turns. Each holds a payload and a coroutine,
-usually 2 to 4 KiB, so 64 MiB in total. A correct node sends fewer turns.
+"""The host stops reading the stream above this number of unanswered turns.
+
+Each holds a payload and a coroutine, usually 2 to 4 KiB, so 64 MiB in total. A correct node sends fewer turns.
 """
 
 
@@ -151,7 +152,10 @@ class HostSession:
         self._turns.accept(first)
 
     async def _lead(self) -> None:
-        """Reads batches and starts their turns. If a turn suspends, it keeps this task, and a new leader starts."""
+        """Reads batches from the node and starts their turns.
+
+        If a handler suspends, this task stays with that turn, and a new task takes over the reading.
+        """
         try:
             while True:
                 waiting = self._turns.run()
@@ -179,7 +183,8 @@ class HostSession:
             self._finish(error)
             return
         except asyncio.CancelledError:
-            # A handler may also cause this, if it saved the task in which it ran and cancelled it later.
+            # Besides `close`, a handler can cause this. Handlers start in this task, so one may have saved
+            # `asyncio.current_task()` and cancelled it later.
             self._finish(StreamError("the reading task was cancelled"))
             raise
         await self._turns.finish(waiting)
@@ -191,7 +196,8 @@ class HostSession:
             while True:
                 await self._has_work.wait()
                 self._has_work.clear()
-                # Decided before the answers are taken: on `leaving` the node restarts jobs whose answer it lacks.
+                # Decide this before sending the answers, so that every job that counts as finished has its answer sent
+                # first. On `leaving`, the node restarts all jobs whose answer it lacks.
                 may_leave = not (self._awaits_jobs and turns.jobs)
                 if len(turns.answers):
                     self._is_writing = True
@@ -301,7 +307,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     if retries:
         actor.metadata.tags[RETRY_TAG] = policies_text(retries)
     if channels or actor.timer_actions or spec.settings:
-        # The node activates an actor with metadata at registration, so that its timers run.
+        # `SetInParent` marks the metadata as present even if it is empty. The node activates actors with metadata at
+        # registration, which starts their timers.
         actor.metadata.tags.update(spec.settings)
         actor.metadata.channel_group.extend(channel.SerializeToString() for channel in channels)
         actor.metadata.SetInParent()

@@ -20,16 +20,19 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.transport.refs import ActorRef
 
 STREAM_CLOSED: Final = "the stream to the node has ended"
-"""The message of a cancellation after which nobody can receive the answer, so the thread is not waited for."""
+"""The message with which turns are cancelled when the stream ends.
+
+No answer can be sent then, so the cancellation does not wait for a job's thread to finish.
+"""
 
 TRACEBACK_CHARS_MAX: Final = 8_000
-"""The node stores no more than this."""
+"""Limit on the traceback that is sent for a failed job. The node would store no more."""
 
 _OWN_FOLDER: Final = os.path.dirname(__file__)
 
 
 class JobHandlers:
-    """The job handlers that run in one host. Threads outlive the stream on which their job came.
+    """Counts and runs the job handlers of one host. It is kept across reconnects, because their threads keep running.
 
     Args:
         on_count: called with the number of running handlers, before one starts and after one has ended.
@@ -58,7 +61,8 @@ class JobHandlers:
 
         async def run(user: object, context: Context[Any], *arguments: Any) -> Any:
             kind = context.ref, context.action
-            # A node that has restarted does not know of the threads that are left from its previous run.
+            # The node normally enforces the action's limit. After a restart it does not know of the threads that still
+            # run its earlier jobs, so enforce the limit here too.
             while limit is not None and self._threads[kind] >= limit:
                 self._thread_ended.clear()
                 await self._thread_ended.wait()
@@ -104,7 +108,11 @@ class JobHandlers:
 
 
 def _as_exception(error: BaseException) -> Exception:
-    """Wraps `SystemExit` and the like, which must end only the job, and `StopIteration`, which `await` rejects."""
+    """Returns a job's error in a form that is safe to raise on the event loop.
+
+    `SystemExit` and the like would end the host, and `StopIteration` cannot pass through `await`, so these are wrapped
+    in `RuntimeError`.
+    """
     if isinstance(error, Exception) and not isinstance(error, StopIteration):
         return error
     return RuntimeError(repr(error)).with_traceback(error.__traceback__)

@@ -29,7 +29,7 @@ class OpaqueCopy:
         self._type_url, self._data = initial
         self._kept_tags: dict[str, str] = {}
         self._value: Any = _UNSET
-        # A second copy of the state, to which a turn's events are applied.
+        # A second copy of the state. A turn's events are applied to it too, to detect changes that bypass `@applies`.
         self._spare: Any = _UNSET
         self._changed: tuple[str, bytes, Any, dict[str, str]] | None = None
 
@@ -57,8 +57,7 @@ class OpaqueCopy:
     ) -> actor_pb2.ActorState | None:
         """Returns the state and tags to send to the node, or None if the turn changed neither.
 
-        If `told` is given, the result is written into it, because copying the message would cost more than all the
-        rest.
+        If `target` is given, the result is written into it, which saves an expensive copy of the message.
 
         Complexity: O(state).
 
@@ -71,7 +70,8 @@ class OpaqueCopy:
         if is_same and tags == self._kept_tags:
             self._value = value
             return None
-        # Decode again, so that an unreadable state fails now, and because the handler may keep the assigned object.
+        # Decode the new bytes for the next turn. An unreadable state then fails this turn, and the handler cannot
+        # change the state later through an object that it kept.
         later = self._value if is_same else self._type.copy(type_url, data)
         self._changed = (type_url, data, later, tags)
         message = actor_pb2.ActorState() if told is None else told

@@ -59,7 +59,10 @@ class _Worker:
         return await self.process.wait()
 
     def leave(self, *, is_hurried: bool = False) -> None:
-        """Asks the host to finish its jobs and turns and exit. Only a hurried request sends a second signal."""
+        """Sends SIGTERM, so that the host finishes its jobs and turns and exits.
+
+        The signal is repeated only if `is_hurried`, because a second signal stops the host immediately.
+        """
         if is_hurried or not self._is_leaving:
             self._is_leaving = True
             with contextlib.suppress(ProcessLookupError):
@@ -174,7 +177,10 @@ async def _settled(files: set[str]) -> dict[str, Stamp]:
 
 
 def _forget_bytecode(files: Iterable[str]) -> None:
-    """Deletes cached bytecode, because Python misses a change if the size and the second of modification are equal."""
+    """Deletes the cached bytecode of changed files.
+
+    Python would reuse it if a file was edited within the same second and kept its size.
+    """
     for path in files:
         with contextlib.suppress(OSError, NotImplementedError):
             Path(importlib.util.cache_from_source(path)).unlink()

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from typing import Any, Final, cast
 
 WANTED: Final = object()
-"""The marker by which a handler says that it waits for the next request."""
+"""A marker that is passed instead of a response when the handler waits for the client's next request."""
 
 _END: Final = object()
 
@@ -25,7 +25,7 @@ class Requests(AsyncIterator[Any]):
     def __init__(self) -> None:
         self._came: deque[Any] = deque()
         self._is_over = False
-        # The handler's answers and markers, each with the future that resumes the handler.
+        # What the handler has produced (responses, `WANTED` or `_END`), each with the future that resumes the handler.
         self._said: asyncio.Queue[tuple[Any, asyncio.Future[None]]] = asyncio.Queue()
         self._standing: list[asyncio.Future[None]] = []
 
@@ -45,7 +45,7 @@ class Requests(AsyncIterator[Any]):
         return self._came.popleft()
 
     async def say(self, what: Any) -> None:
-        """Ends the current turn with this answer or marker, and returns in the next turn."""
+        """Called in the handler's task: ends the current turn with a response or `WANTED`, and waits for the next."""
         go_on = asyncio.get_running_loop().create_future()
         self._said.put_nowait((what, go_on))
         await go_on
@@ -55,7 +55,7 @@ class Requests(AsyncIterator[Any]):
         self._said.put_nowait((_END, asyncio.get_running_loop().create_future()))
 
     async def hear(self) -> Any:
-        """Resumes the handler, and returns its next answer or marker."""
+        """Resumes the handler, and returns its next response, or a marker if it needs a request or has finished."""
         for go_on in self._standing:
             if not go_on.done():
                 go_on.set_result(None)

@@ -35,7 +35,10 @@ STREAMS_MAX: Final = 1_024
 """Limit on a host's open streams. Above it, the least recently used is closed, because its reader may have died."""
 
 ANSWERS_MAX: Final = 32
-"""Limit on the answers in one turn. A turn costs the node and host about 200 µs, and each extra answer about 10 µs."""
+"""Limit on the responses of a stream that share one turn.
+
+Sharing pays off: a turn costs the node and the host about 200 µs, and each extra response only about 10 µs.
+"""
 ANSWERS_SIZE_BYTES_MAX: Final = 64 * 1024
 # Time limit for collecting extra answers, which delays the first answer and the host's other actors.
 ANSWERS_S_MAX: Final = 0.001
@@ -79,7 +82,11 @@ class Streams:
         self._closing: set[asyncio.Task[None]] = set()
 
     def route(self, route: Route, extra: pb.TurnExtra) -> Route:
-        """Returns the route of a step: the actor's queue if it is stateful, and otherwise the stream's own queue."""
+        """Returns the route for one turn of a streaming call, and registers the stream if it is new.
+
+        A stateful actor's streams share its queue of turns. A stateless actor's stream gets its own queue, so that
+        streams run concurrently.
+        """
         command, _, name = extra.metadata.get(STREAM_METADATA, "").partition(":")
         stream = self._open.get(name)
         if stream is None and command == "open":
@@ -91,7 +98,8 @@ class Streams:
             )
             stream = self._open[name] = _Stream(own)
             self._make_room()
-        # A stateful actor uses its current record, because passivation may have replaced the stream's record.
+        # For a stateful actor, use the current route. The one saved in the stream is stale if the actor was passivated
+        # since.
         return route if stream is None or route.cell.spec.state is not None else stream.route
 
     def step(
@@ -129,7 +137,10 @@ class Streams:
             await self._end(stream)
 
     async def _next(self, name: str, stream: _Stream, user: object, context: Context[Any], *arguments: Any) -> Any:
-        """Runs one step. Returns its stream item, or the value to pipe to another actor."""
+        """Runs a streaming handler up to its next response.
+
+        Returns the `StreamItem` for the caller, or the bare value if it is piped to another actor.
+        """
         if stream.generator is None or stream.context is None:
             made = stream.route.action.call(user, context, *arguments)
             stream.generator = _generator(made) if stream.requests is None else said_by(made, stream.requests)
@@ -201,7 +212,9 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
 
 
 async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> Any:
-    """Puts a step's output into `item` and returns it. Returns the bare value if it is a single, piped answer.
+    """Runs the handler up to its next response, puts that into `item`, and returns `item`.
+
+    If the handler does not stream its result and pipes it to another actor, the bare result is returned instead.
 
     Raises:
         BindingError: the handler tried to pipe or forward a stream.
@@ -265,7 +278,7 @@ def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[An
             item.is_end = True
             return
         except Exception as error:
-            # The effects that the handler had asked for are dropped.
+            # Keep the error for the next turn, and drop the effects that the failed step had requested.
             stream.failure, own.asks = error, None
             return
         else:

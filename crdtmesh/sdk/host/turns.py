@@ -60,7 +60,10 @@ TIMEOUT_DEFAULT_S: Final = 10.0
 """Timeout of calls from a turn that has no deadline."""
 
 TURNS_AT_ONCE: Final = 32
-"""Turns started before the host gets a chance to send answers. A message costs as much as two or three turns."""
+"""Turns that are started before the host pauses to send their results.
+
+Smaller parts would cost more, because sending a message takes as long as two or three turns.
+"""
 
 # When a caller's deadline passes, the node cancels the turn and reports the outcome as unknown. The host's timer is
 # only a fallback. It fires later, because otherwise it could end the turn first, which would be reported as a failure.
@@ -107,7 +110,8 @@ class Turns:
         self._answered = answered
         self._cells: dict[ActorRef, ActorRecord] = {}
         self._routes: dict[int, Route] = {}
-        # By handle. The value is a bare `ActorRef` if the actor has no record yet, or was released.
+        # The actors, by the number (handle) that the node gave them on this stream. The value is a bare `ActorRef` if
+        # the actor has no record yet, or was passivated.
         self._actors: dict[int, ActorRecord | ActorRef] = {}
         self._actions: dict[int, str] = {}
         self._type_urls: dict[int, str] = {0: ""}
@@ -128,16 +132,21 @@ class Turns:
 
     @property
     def is_finished(self) -> bool:
-        """Whether a host that is leaving may end the stream. The thread of a cancelled job may never end."""
+        """Whether all turns are answered, so that a stopping host may end the stream.
+
+        Cancelled jobs that run in threads are not waited for, because their threads may never end.
+        """
         return not self.has_more and self.open_count == len(self._threaded - self.jobs)
 
     @property
     def has_more(self) -> bool:
-        """Whether the batch has another part to be started."""
+        """Whether the last batch has turns that are not started yet."""
         return self._unstarted > 0
 
     def accept(self, batch: pb.TurnBatch) -> None:
-        """Applies a batch's bindings, releases, states and cancellations. `run` starts its turns.
+        """Takes a batch from the node: applies its new handles, passivations, states and cancellations.
+
+        Its turns are started by `run`.
 
         Raises:
             StreamError: the batch is malformed, or a state has the wrong type.
@@ -356,12 +365,13 @@ class Turns:
     def _calls_of(
         self, cell: ActorRecord, turn: int, context: Context[Any], waiting: str, timeout_s: float | None
     ) -> TurnCalls:
-        """The connection by which a turn calls other actors."""
+        """Returns the object through which a turn calls other actors, with the turn's deadline."""
         if timeout_s is None and context.steps is not None:
             deadline = math.inf
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
-        waits = turn if self._cells.get(cell.ref) is cell else 0  # a turn with a private record blocks no other turn
+        # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
+        waits = turn if self._cells.get(cell.ref) is cell else 0
         return TurnCalls(self._calls, context, deadline, waits, waiting)
 
     def _answer(self, cell: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
@@ -460,7 +470,10 @@ class Turns:
         self._routes.clear()
 
     def _cell(self, handle: int) -> ActorRecord | ActorRef | None:
-        """Returns the record for a handle, the actor's name if this host lacks it, or None if the handle is unbound."""
+        """Returns the record of the actor with this handle, and creates it if necessary.
+
+        Returns the `ActorRef` instead if this host does not declare the actor, and None if the handle is unknown.
+        """
         ref = self._actors.get(handle)
         if not isinstance(ref, ActorRef):
             return ref
@@ -469,19 +482,24 @@ class Turns:
             spec = self._system.actors.get(ref.parent or ref.name)
             if spec is None:
                 return ref
-            # Objects of named actors outlive the stream. The object of an instance is dropped with its record.
+            # A named actor's object is created once and reused after reconnects. An instance gets its object at its
+            # first turn, and loses it with its record.
             cell = self._cells[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
         self._actors[handle] = cell
         return cell
 
     def _release(self, handle: int) -> None:
-        """Drops an actor's state, and the whole record of an instance. The next turn comes with the full state."""
+        """Passivates an actor: drops the copy of its state, and for a template's instance also its object.
+
+        The node sends the full state again before the next turn.
+        """
         cell = self._actors.get(handle)
         if not isinstance(cell, ActorRecord):
             return
         cell.forget()
         if cell.ref.parent or cell.is_busy:
-            # If the actor is busy, the node has abandoned its running and queued turns. It restarts with a new record.
+            # If the actor is busy, the node has given up on its running and queued turns. Drop the record, so that new
+            # turns do not wait for the stuck turn.
             for item in cell.queue:
                 if isinstance(item, Turn):
                     self._running.pop(item.turn, None)
@@ -545,7 +563,10 @@ class Turns:
 
 
 def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
-    """Copies a call's metadata and caller into the context. Returns the turns that wait for this turn."""
+    """Copies a call's metadata and caller into the context.
+
+    Returns the metadata that lists the turns waiting for this call, which the node uses to detect deadlocks.
+    """
     context.metadata = metadata = dict(extra.metadata.items())
     metadata.pop(JOB_METADATA, None)
     if HEADERS_METADATA in metadata:
@@ -593,7 +614,7 @@ def _effects(cell: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffe
 
 
 def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:
-    """Type URL and bytes of a result, and the bytes of the turn's operations on a replicated state."""
+    """Encodes a turn's output. Returns the result's type URL and bytes, and the operations on its CRDT state."""
     type_url, payload = payloads.encode(result)
     mutations = b"" if state is None else values.mutations_to_bytes(state.pending)
     size = len(payload) + len(mutations) + (0 if effects is None else effects.ByteSize())
@@ -616,7 +637,7 @@ def _describe(error: BaseException) -> str:
 
 
 def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
-    """Whether the action's retry policy excludes this error. Invalid arguments are excluded by every policy."""
+    """Whether the action's `Retry` policy forbids retrying after this error. No policy retries invalid arguments."""
     if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
         return False
     return isinstance(error, BindingError) or not isinstance(error, action.retry.on)

@@ -1,4 +1,4 @@
-"""The type variable of states and handles whose elements are of any class unless an annotation says which."""
+"""The type variable for the elements of states and handles. It defaults to `Any`, so `ORSet` alone is valid."""
 
 from __future__ import annotations
 

@@ -16,7 +16,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
 
-# Values of these classes come back from the mesh unchanged. `float` is missing because -0.0 becomes 0.0.
+# Values of these classes are the same after they are stored and read back, so they need no normalizing. `float` is not
+# among them, because -0.0 is stored as 0.0.
 _SETTLED: Final = frozenset({str, int, bool, bytes, type(None)})
 
 
@@ -55,7 +56,7 @@ class Readable(abc.ABC):
         """The plain value, with this turn's changes so far."""
 
     def read_out(self) -> Any:
-        """The value that `wire.payloads` sends in place of it."""
+        """Returns the plain value. `wire.payloads` calls this to serialize the object."""
         return self.value
 
     def __eq__(self, other: object) -> bool:
@@ -118,7 +119,7 @@ class LiveState(Readable):
 
 
 def identify(value: Any) -> tuple[bytes, PlainValue]:
-    """Returns a value's canonical bytes, and the value as the mesh would return it.
+    """Returns a value's canonical bytes, and the value as it would be read back from a stored state.
 
     Subclasses of strings and numbers become their base class, lists become tuples, dicts become read-only, and `-0.0`
     becomes `0.0`.
@@ -143,7 +144,7 @@ def _fixed(value: PlainValue) -> PlainValue:
 
 
 def normal(value: Any) -> PlainValue:
-    """Returns a value as the mesh would return it; see `identify`."""
+    """Returns a value as it would be read back from a stored state: lists as tuples, and so on; see `identify`."""
     return identify(value)[1]
 
 

@@ -179,9 +179,9 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
             self._record("transfer", receiver, amount)
 
     def reclaim(self, gone: str) -> None:
-        """Takes over the rights of a node's run that has ended, named by its replica id in hex as in `rights`.
+        """Takes over the share of a node process that has ended, named by its replica id in hex as in `rights`.
 
-        Call this only if you know that the run has ended permanently. Any amount that it still spends is spent twice.
+        Call this only if you know that the process has ended. Any amount that it still spends is spent twice.
         """
         self._record("reclaim", gone)
 
@@ -209,7 +209,7 @@ def _check(name: str, amount: int, opposite: str) -> None:
 
 
 class Vote(Snapshot[tuple[int, int]]):
-    """A yes/no vote with one ballot per run of a node. A handler casts the ballot of the node that runs it.
+    """A yes/no vote with one ballot per node process. A handler casts the ballot of the node that runs it.
 
     `vote` and `withdraw` do not change the tally within the turn, because this copy does not know which ballot is its
     node's. The tally includes nodes that are no longer members; compare it with the number of members yourself.

@@ -13,7 +13,7 @@ from crdtmesh.sdk.live.keyed import EditableKeyed, require_text
 from crdtmesh.sdk.live.snapshot import Snapshot
 
 Item: TypeAlias = Any
-"""A scalar, or the view of an object or a list. Documents are as dynamic as JSON is."""
+"""An item of a document: a scalar, a `JsonObject` or a `JsonList`. Its type is not known statically."""
 
 _Path: TypeAlias = tuple[str | int, ...]
 

@@ -39,7 +39,7 @@ class EditableKeyed(Keyed[V]):
         return item
 
     def setdefault(self, key: str, default: Any = None) -> Any:
-        """The item under a key, which is set to the default if nothing is there."""
+        """Returns the item under a key, after setting it to the default if the key is absent."""
         if key not in self:
             self[key] = default
         return self[key]

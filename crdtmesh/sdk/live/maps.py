@@ -92,7 +92,7 @@ class LWWMap(_Map[T], EditableKeyed[T]):
 
 
 def _normal(value: T) -> T:
-    """Typed wrapper of `normal`, which returns a value as the mesh would return it."""
+    """Returns a value as it would be read back from a stored state. Like `normal`, but keeps the static type."""
     return cast("T", normal(value))
 
 

@@ -16,7 +16,7 @@ L = TypeVar("L", bound=LiveState)
 
 
 class _Forwarded(list[Operation]):
-    """The operations of a nested live object: each is recorded by the map around it, too."""
+    """The operation list of a value inside a map. It also records each operation in the map, as an `update`."""
 
     def __init__(self, parent: MixedMap, key: str, type_name: str) -> None:
         super().__init__()
@@ -47,7 +47,10 @@ class MixedMap(LiveState):
         self._before: tuple[dict[tuple[str, str], LiveState], dict[tuple[str, str], LiveState]] = ({}, {})
 
     def __getitem__(self, entry: tuple[str, type[L]]) -> L:
-        """Returns the live object for a key and type. A missing one is created, and joins the map when changed."""
+        """Returns the value of a type under a key: `ctx.state["stock", PNCounter]`.
+
+        If there is none, an empty value is returned, which becomes part of the map when it is changed.
+        """
         if not isinstance(entry, tuple) or len(entry) != 2:
             raise InvalidOperation(f"expected a key and a type, such as [{shorten(entry)}, PNCounter]")
         key, kind = entry
@@ -121,7 +124,7 @@ class MixedMap(LiveState):
 
 
 class RemovedWithKey(MixedMap):
-    """Base of maps in which removing a key undoes only the updates that were seen. Absent keys are ignored."""
+    """Base of `ORMap` and `UWMap`, where removing a key does not override concurrent updates of it."""
 
     __slots__ = ()
 
@@ -141,7 +144,8 @@ class RemovedWithKey(MixedMap):
 class ORMap(RemovedWithKey):
     """A map from text to live objects: `ctx.state["stock", PNCounter].increment()`.
 
-    An update survives a concurrent removal of its key to the extent that it would survive a reset of its type.
+    Removing a key resets the value under it. A concurrent update survives if it would survive a `reset` or `clear` of
+    that value's type.
     """
 
     __slots__ = ()
@@ -166,7 +170,10 @@ class RWMap(MixedMap):
         self._forget(key)
 
     def reset(self) -> None:
-        """Forgets all updates and removals that this node has seen, and removes nothing else."""
+        """Empties the map by forgetting all updates and removals that this node has seen.
+
+        Concurrent updates survive.
+        """
         self._record("reset")
         self._children, self._written = {}, {}
 
@@ -175,8 +182,8 @@ class UWMap(RemovedWithKey):
     """A map from text to live objects: `ctx.state["cart", ORSet].add("milk")`.
 
     An update survives a concurrent removal of its key, together with everything that was under the key at the time of
-    the update. Use this map for small values only. For counts use `ExactCounter`, because counters that store sums are
-    not supported.
+    the update. Use this map for small values only. It cannot hold `PNCounter`, `GCounter`, `PNCounterMap` or `Vote`;
+    count with `ExactCounter` instead.
     """
 
     __slots__ = ()

@@ -86,7 +86,8 @@ class ORSet(LiveState, Generic[T]):
         super().__init__()
         # Canonical bytes to element. Python's own equality would merge 1, 1.0 and True.
         self._elements: dict[bytes, PlainValue] = {}
-        # The turn's changes, newest last: keys, each with the element that was there before.
+        # The undo log of the turn, oldest first: each changed element's canonical bytes, and the element or ABSENT
+        # before.
         self._undo: list[tuple[bytes, PlainValue | _Absent]] = []
         self.load_value([cast("PlainValue", element) for element in elements])
 

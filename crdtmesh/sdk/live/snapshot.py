@@ -43,7 +43,7 @@ class Snapshot(LiveState, Generic[V]):
 
 
 class Entries(Snapshot[dict[K, V]]):
-    """A snapshot that is a dict. A turn copies it once, however many entries it changes."""
+    """A live object whose value is a dict. The dict is copied once per turn, at the first change."""
 
     __slots__ = ()
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from pycrdt import Array, Doc, Map, Text, XmlFragment
 
 _PARTS_MAX: Final = 64
-"""The number of separately kept Yjs updates above which they are merged into one."""
+"""The host keeps a document as a list of Yjs updates. Above this many, they are merged into one."""
 
 
 class YDocument(LiveState):
@@ -97,7 +97,7 @@ class YDocument(LiveState):
 
     @property
     def pending(self) -> list[Operation]:
-        """The operations of the turn, with its trailing edits combined into one Yjs update."""
+        """The operations of the turn. The Yjs updates after the last `clear` are combined into one."""
         operations = self._operations
         first = len(operations)
         while first and operations[first - 1].name == "merge":
@@ -128,7 +128,11 @@ class YDocument(LiveState):
             self._parts = [self.value]
 
     def roll_back(self) -> None:
-        """Undoes this turn's changes. The next turn uses a new Yjs client id, so that no clock value is reused."""
+        """Undoes this turn's changes.
+
+        The pycrdt document is discarded. Its replacement gets a new Yjs client id, so the ids of the undone edits are
+        not reused.
+        """
         if self._operations:
             self._operations = []
             self._doc = None
@@ -185,7 +189,10 @@ def _update_of(operation: Operation) -> bytes:
 
 
 def _is_whole(doc: Doc[Any], update: bytes) -> bool:
-    """Whether the document contains nothing beyond the update. It contains more if another writer cleared the state."""
+    """Returns True if a pycrdt document has nothing beyond what the update contains.
+
+    It has more if another writer cleared the state; it must then be rebuilt.
+    """
     from pycrdt import get_state
 
     return clocks(doc.get_state()) == clocks(get_state(update))

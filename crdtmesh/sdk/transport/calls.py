@@ -25,10 +25,13 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 from crdtmesh.wire.payloads import PayloadError
 
 GRACE_S: Final = 0.25
-"""How long after a call's deadline the client still waits for the node's reply, because the node knows the outcome."""
+"""How long the client still waits for a reply after a call's deadline.
+
+The node's own timeout reply is more useful than a local timeout, because it may say that the call was not applied.
+"""
 
 REPLIES_AT_ONCE: Final = 32
-"""Replies delivered before the loop gets a chance to send new calls. Hosts use `turns.TURNS_AT_ONCE` likewise."""
+"""Replies of one batch that are delivered before the client pauses, so that their callers can send new calls."""
 
 CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 """Largest payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger message would end the
@@ -93,9 +96,11 @@ class Calls:
         self._sent: dict[int, PendingCall] = {}
         self._cancelled: list[int] = []
         self._waiters: deque[asyncio.Future[None]] = deque()
-        # When the first call was sent that the node rejected on this stream. The node accepts no later call.
+        # If the node has rejected calls because it is shutting down: when the earliest of them was sent. The node
+        # accepts no later call, so those can safely be resent to another node.
         self._refused_at = math.inf
-        # Numeric handles on this stream: the node's for reply type URLs, and ours for the names in calls.
+        # Names are sent once per stream and then referred to by number. `_reply_urls` has the node's numbers for the
+        # type URLs of replies, and `_names` assigns ours for actors, actions and type URLs.
         self._reply_urls: dict[int, str] = {0: ""}
         self._names = NameBinder()
 
@@ -118,7 +123,7 @@ class Calls:
         return len(self._unsent) + len(self._sent)
 
     def size_of(self, actor: ActorRef, action: str, payload: bytes, metadata: Mapping[str, str] | None) -> int:
-        """Returns the approximate size of a call in a message, in bytes. Names that have handles may be left out.
+        """Returns the approximate size of a call in a message, in bytes. Names that were sent before may not count.
 
         Raises:
             PayloadError: the call is too large or cannot be encoded. Sending it would fail all calls on the stream.

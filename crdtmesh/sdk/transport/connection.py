@@ -29,7 +29,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
 
 SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node accepts
 
-# Replication carries entries of up to 64 MiB, and their protobuf encoding is at most twice as large.
+# Limit on a received message. An entry may have 64 MiB, and its protobuf encoding is at most twice as large.
 _RECEIVED_BYTES_MAX: Final = 128 * 1024 * 1024
 
 _OPTIONS: Final = (
@@ -53,7 +53,10 @@ _IN_NO_HEADER: Final = re.compile(r"[^!-~]")
 
 
 class _Process:
-    """Whether this process can use gRPC. Updated at each fork, because `getpid` costs a tenth of a call."""
+    """Tracks whether this process was forked after it had used gRPC, which makes gRPC unusable.
+
+    A fork hook keeps it current, because calling `getpid` for each call would add a tenth to the call's cost.
+    """
 
     has_opened = False
     """This process, or a process from which it was forked, has opened a channel."""
@@ -166,7 +169,8 @@ def _secure_channel(address: str, credentials: Credentials) -> Any:
     secured = grpc.ssl_channel_credentials(pem(_read(credentials.authority)), own, own)
     if credentials.token:
         secured = grpc.composite_channel_credentials(secured, grpc.access_token_call_credentials(credentials.token))
-    # Every node's certificate has this name, so the address that the client uses does not matter.
+    # Verify the certificate against this fixed name instead of the host name. Every node's certificate includes it, so
+    # a node can be reached by any address.
     options = (*_OPTIONS, ("grpc.ssl_target_name_override", SERVER_NAME))
     return grpc.aio.secure_channel(target_of(address), secured, options=options)
 
@@ -275,7 +279,10 @@ async def close_channel(channel: Any) -> None:
 
 
 async def _check_access(channel: Any) -> None:
-    """Makes a request to check the credentials: a TLS 1.3 handshake ends before the server has verified the client."""
+    """Makes a request to find out whether the node accepts this client's credentials.
+
+    Connecting does not show that: in TLS 1.3, the client's handshake ends before the server has verified the client.
+    """
     error = await _refusal(channel)
     if error is None:
         return

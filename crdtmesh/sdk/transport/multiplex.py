@@ -21,8 +21,9 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 _OPEN_TIMEOUT_S: Final = 2.0
 
 CALLS_AT_ONCE: Final = 32
-"""Queued calls are flushed early when they reach this number and make up at least half of the calls in flight.
-Otherwise the client and the node would take turns being idle, and 64 calls in flight would use only one processor.
+"""Queued calls are sent before the loop iteration ends if there are this many, and they are half of those in flight.
+
+The node can then work on one half while the client prepares the other. Otherwise they would take turns being idle.
 """
 
 _STATUS: Final = {code.value[0]: code for code in grpc.StatusCode}
@@ -70,7 +71,10 @@ _Waiting = tuple[asyncio.Future[Response], float]
 
 
 class _Next:
-    """The next outgoing message: calls in columnar format, plus other calls and cancellations."""
+    """The next outgoing message.
+
+    Most calls are stored as one list per field; `others` has the rest and cancellations.
+    """
 
     __slots__ = ("heads", "ids", "others", "rests", "size", "timeouts_ms")
 
@@ -93,7 +97,8 @@ class UnaryStream:
 
     def __init__(self, stream: Any, *, takes_columns: bool) -> None:
         self._stream = stream
-        # Used only without a shortcut, because gRPC allows one write at a time.
+        # Messages wait here if the stream is ordinary gRPC, which allows only one write at a time. On a Unix socket
+        # (`ShortCall`) they are sent directly.
         self._unsent: asyncio.Queue[pb.UnaryCalls] = asyncio.Queue()
         self._writer = None if isinstance(stream, ShortCall) else asyncio.create_task(self._write())
         self._takes_columns = takes_columns
@@ -127,13 +132,13 @@ class UnaryStream:
 
     @property
     def is_open(self) -> bool:
-        """Whether the reader is still running. `_flush` also checks the socket, once per outgoing message."""
+        """Whether responses are still being read. The socket may have closed already; `_flush` checks that."""
         return not self._reader.done()
 
     def close(self) -> None:
         """Closes the stream. Calls in flight fail."""
         self._reader.cancel()
-        self._release()  # a reader that has not started yet never runs its `finally`
+        self._release()  # `_read` does this too, but not if its task is cancelled before it starts
 
     async def call(self, method: str, request: Parts, *, timeout_s: float, metadata: Mapping[str, str]) -> Response:
         """Makes a call, and returns the response and its trailing metadata.
@@ -262,7 +267,7 @@ class UnaryStream:
                 waiting[0].set_exception(error)
 
     def _expire_at(self, deadline: float) -> None:
-        """Sets the one timer that serves all calls. It only moves earlier, which is rare with equal timeouts."""
+        """Moves the single timeout timer, which all calls share, to an earlier deadline."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._expire)

@@ -31,15 +31,19 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 log = logging.getLogger("crdtmesh.sdk.client")
 
 _CONNECT_TIMEOUT_S: Final = 2.0
-# Time to read replies that have already arrived, which takes a few loop iterations.
+# Before the client gives up on a silent node, it waits at least this long, so that replies which have already arrived
+# are read. That takes a few loop iterations.
 _UNREAD_S: Final = 0.1
 # Pause before retrying a unary call on a connection that is broken but has not been replaced yet.
 _RETRY_PAUSE_S: Final = 0.02
-# Minimum silence before the client abandons a stream. A busy machine can stall a node for a second or two, and one call
-# with a short timeout must not make the other calls lose their replies.
+# A node must be silent for at least this long before the client drops its stream. A busy machine can stall a node for a
+# second or two, and one call with a short timeout must not make the other calls lose their replies.
 _SILENT_S_MIN: Final = 3.0
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
-"""Once a node has rejected a call of one of these methods because it is shutting down, it rejects all of them."""
+"""Methods that a node stops accepting at the same moment of its shutdown.
+
+Once it has rejected one of them, a later call that loses its connection was certainly not applied.
+"""
 
 
 class NodeStream:
@@ -67,7 +71,7 @@ class NodeStream:
         self._unary_calls: UnaryCalls | None = None  # belongs to `channel`
         self._calls = Calls(in_flight_max=in_flight_max)
         self._stream: Any = None
-        # The same stream if it is a shortcut, on which calls can be sent without awaiting.
+        # `_stream` again if it runs over the node's local Unix socket, where sending needs no `await`; otherwise None.
         self._direct: ShortCall | None = None
         self._is_flush_due = False
         self._reason = "not connected yet"
@@ -80,7 +84,7 @@ class NodeStream:
         self._is_closed = False
         self._is_leaving = False
         self._unary = 0
-        # The channel to a node that has rejected a method in `_REFUSED_WHILE_DRAINING`.
+        # The channel to a node that is known to be shutting down, because it rejected one of `_REFUSED_WHILE_DRAINING`.
         self._draining_channel: Any = None
 
     def start(self) -> None:
@@ -231,7 +235,8 @@ class NodeStream:
                     raise
             else:
                 if channel is self.channel:
-                    # The node is alive, even if all actor calls are waiting for an unreachable majority.
+                    # This response proves that the node is alive. Its stream must not be dropped as silent just because
+                    # all actor calls are waiting, for example for a majority.
                     self._heard_at = loop.time()
                 return answer
             finally:
@@ -240,12 +245,15 @@ class NodeStream:
                     self._has_work.set()
 
     def leave(self, channel: Any) -> None:
-        """Fails over because the node on this channel has ended a streaming call to shut down."""
+        """Switches to another node, because the node on `channel` is shutting down. Ignores an outdated channel."""
         if channel is not None and channel is self.channel:
             self._leave()
 
     def _leave(self) -> bool:
-        """Schedules a failover for when the draining node has replied. Returns False if there is no other node."""
+        """Schedules a switch to another node, once the node that is shutting down has replied to its accepted calls.
+
+        Returns False if there is no other node.
+        """
         if has_others(self._addresses) and not self._is_leaving:
             self._is_leaving = True
             self._is_connected.clear()
@@ -269,7 +277,8 @@ class NodeStream:
             self.start()
         loop = self.loop
         assert loop is not None
-        if self._thread != get_ident() or not loop.is_running():  # a thread runs one loop at a time
+        # if our loop is running and this is its thread, it is the current loop
+        if self._thread != get_ident() or not loop.is_running():
             message = "the client was opened in another event loop; open one in each, or use crdtmesh.sdk.sync"
             raise NotConnected(message, outcome="not_applied")
         if self._refusal is not None:
@@ -401,7 +410,8 @@ class NodeStream:
             self._watch(again_at)
         self._has_work.set()
         if silent_since is not None and is_connected and self._heard_at <= silent_since:
-            # If this loop was blocked, the node's replies may have arrived and still be unread.
+            # A call timed out and the node has sent nothing since. Wait before dropping the stream: if this event loop
+            # was blocked, the node's replies may have arrived and still be unread.
             patience_s = max(_UNREAD_S, silent_since + _SILENT_S_MIN - loop.time())
             loop.call_later(patience_s, self._abandon_if_silent, self._stream, self._heard_at)
 

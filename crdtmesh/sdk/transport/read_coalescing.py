@@ -13,10 +13,13 @@ from typing import Any, Final, Generic, TypeVar
 T = TypeVar("T")
 
 JOINED_MIN: Final = 16
-"""A backlog smaller than this is delivered message by message, because the reader will soon catch up."""
+"""If at least this many messages are waiting, they are merged. A smaller backlog is delivered one by one."""
 
 BUSY_SHARE: Final = 0.1
-"""Time spent waiting for more messages, as a share of the time that the reader was busy. A fast reader hardly waits."""
+"""After the reader was busy, further messages are collected for this share of that time.
+
+A slow reader thus gets its whole backlog at once, and a fast reader hardly waits.
+"""
 
 TAKEN_MAX: Final = 1_024
 """The most messages that are read together. Later messages wait at the node, which merges them itself."""

@@ -35,7 +35,7 @@ _HOSTLESS: Final = (HostLost, NoHost, PeerLost, UnknownActor)
 
 
 class Dialer:
-    """Finds the node for each attempt of one reader.
+    """Provides a connection each time a watch or subscription opens or reopens its call.
 
     Args:
         nodes: the client's connection.

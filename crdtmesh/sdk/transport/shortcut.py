@@ -81,7 +81,7 @@ async def _connect(channel: Any) -> tuple[str, FramedConnection] | None:
     except BaseException:
         connection.abort()
         raise
-    connection.abort()  # another node listens at the same path
+    connection.abort()  # the key was not accepted, so this socket belongs to a different node with the same path
     return None
 
 
@@ -102,7 +102,7 @@ class ShortCall:
         return self._parse(message)
 
     async def each(self, take: Callable[[Any], Awaitable[None] | None]) -> None:
-        """Implements the module's `each` for a shortcut."""
+        """Passes each message to `take` until the call ends; see the function `each`."""
         parse = self._parse
         await self._connection.each(lambda data: take(parse(data)))
         self._connection.close()

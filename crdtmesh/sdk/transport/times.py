@@ -10,7 +10,10 @@ from typing import Final
 TIMEOUT_S_MAX: Final = 4_000_000.0  # 46 days; the wire has 32 bits for the milliseconds
 
 DELAY_S_MAX: Final = 366 * 24 * 3_600.0
-"""The longest delay. On the wire, a value below 10^11 ms is a delay, and a larger value is a Unix time."""
+"""The longest delay: a year.
+
+Delays and Unix times share one field on the wire, where values below 10^11 ms (3 years) are delays.
+"""
 
 
 def seconds(name: str, value: float) -> float:

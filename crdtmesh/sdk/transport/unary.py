@@ -50,15 +50,18 @@ class Unary(Protocol):
 
 
 _CODE: Final = "crdtmesh-error"
-# The same as `?revision=` in Spawn's HTTP.
+# The gRPC metadata that selects the state revision to restore when spawning, like `?revision=` in Spawn's HTTP API.
 REVISION_METADATA: Final = "crdtmesh-revision"
 
-# The start of gRPC's error message for a call that had no connection. A node that is shutting down accepts no new
-# connections but still serves open calls, so a client finds out only at its next call.
+# The start of gRPC's error message if it had no connection, which proves that the call was not sent. This happens when
+# a node is shutting down: it still serves open calls but accepts no new connections.
 _UNSENT: Final = "failed to connect to all addresses"
 
 STREAMED_FROM: Final = 8
-"""The multiplexed stream is opened at this call number, because opening it costs as much as several calls."""
+"""A client's first unary calls are separate gRPC calls. With this call, it opens a stream that later calls share.
+
+Opening the stream costs as much as several calls, which a short-lived client would not recover.
+"""
 
 STREAMED_BYTES_MAX: Final = 1024 * 1024
 """A larger request is sent as a separate gRPC call, because it would delay the other calls on the stream."""
@@ -162,7 +165,7 @@ class UnaryCalls:
 
 
 def at(address: str, timeout_s: float) -> Unary:
-    """Returns a `Unary` that opens a new connection for each call, for calls that can't wait for the client's.
+    """Returns a `Unary` that opens a new connection for each call, independent of the client's own connection.
 
     Args:
         address: in a format that `open_channel` accepts.
@@ -260,7 +263,7 @@ def call_error(error: grpc.aio.AioRpcError) -> CallError:
         return CallTimeout("the node did not answer in time", outcome="unknown")
     if message.startswith(_UNSENT):
         return NotConnected(message, outcome="not_applied")
-    # These calls are only ever cancelled by a closing connection.
+    # CANCELLED also means a lost connection: the SDK raises `CancelledError` for its own cancellations.
     if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED):
         return ConnectionLost(message, outcome="unknown")
     if error.code() in (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT):
