@@ -425,3 +425,24 @@ def test_the_log_gives_back_what_a_long_reader_made_it_grow_by(tmp_path: Path) -
     store.close()
 
     assert LOG_FILE_BYTES_KEPT >= sizes[-1]
+
+
+def test_every_writing_connection_asks_for_the_full_sync_of_macos(tmp_path: Path, monkeypatch) -> None:
+    settings = []
+
+    class Recording(sqlite3.Connection):
+        def close(self):
+            settings.append(self.execute("PRAGMA fullfsync").fetchone()[0])
+            super().close()
+
+    connect = sqlite3.connect
+    monkeypatch.setattr(
+        sqlite3,
+        "connect",
+        lambda path, **more: connect(path, **more, **({} if "uri" in more else {"factory": Recording})),
+    )
+    store = SqliteStore(options(tmp_path), ignore)
+    store.open()
+    store.close()
+
+    assert [1, 1] == settings  # the draft and the store
