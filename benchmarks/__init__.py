@@ -1,1 +1,1 @@
-"""Benchmarks: each compares the production code with a minimal base in the same run; `python -m benchmarks list`."""
+"""Benchmarks that compare the production code with a minimal baseline in the same run: `python -m benchmarks list`."""

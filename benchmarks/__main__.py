@@ -47,7 +47,7 @@ BENCHMARKS: Final = (
 
 
 class Benchmark(Protocol):
-    """What a module of a benchmark offers."""
+    """The interface of a benchmark module."""
 
     CASES: tuple[str, ...]
 

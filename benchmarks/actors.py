@@ -36,7 +36,7 @@ class Counter:
 
     @action
     def increment(self, ctx: Context[PNCounter], amount: int) -> int:
-        """Counts; returns the count."""
+        """Increments the counter and returns its value."""
         ctx.state.increment(amount)
         return ctx.state.value
 
@@ -48,11 +48,11 @@ class Counter:
 
 @system.actor(*RELAYS, state=PNCounter)
 class Relay:
-    """Counts its calls, and has another actor count them, too."""
+    """Counts its calls, and makes another actor count them too."""
 
     @action
     def relay(self, ctx: Context[PNCounter], counter: str, keep: bool) -> None:
-        """Asks for an effect."""
+        """Increments its own counter and requests an effect."""
         ctx.state.increment()
         ctx.effect(counter, "increment", 1, keep=keep)
 
@@ -86,7 +86,7 @@ class Shelf(Note):
 
     @action
     def tick(self, ctx: Context[Text], number: int) -> None:
-        """Has a counter incremented."""
+        """Requests an effect that increments a counter."""
         ctx.effect(COUNTERS[number % ACTORS], "increment", 1)
 
 
@@ -99,7 +99,7 @@ class Written:
 
 @system.actor(*JOURNALS, state=Text, history="90d")
 class Journal(Note):
-    """Keeps a text, and the event that brought it."""
+    """An event-sourced actor that stores a text."""
 
     @action
     def write(self, ctx: Context[Text], text: str) -> str:

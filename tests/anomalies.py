@@ -1,4 +1,4 @@
-"""What is known to go wrong with replicated data, what happens here, and the tests that show it."""
+"""Table of known anomalies of replicated data, with this project's behaviour and the tests that show it."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ class Row(NamedTuple):
     """One anomaly.
 
     Attributes:
-        anomaly: what people see.
-        cause: why it happens elsewhere.
-        here: what happens in its place.
+        anomaly: the symptom that users see.
+        cause: why it happens in other systems.
+        here: what this project does instead.
         types: tests of the data types, in `tests/unit/crdtmesh/crdts`.
         replication: tests in `tests/unit/crdtmesh/replication`.
     """

@@ -1,4 +1,4 @@
-"""Rules for every test."""
+"""Pytest and Hypothesis settings for all tests."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-# Of the time that it takes to find thousands of tests a quarter went into the search for cycles, which they don't make.
+# Garbage collection took a quarter of the time of test collection, although that creates no reference cycles.
 _THRESHOLD = gc.get_threshold()
 gc.set_threshold(100_000, 20, 50)
 
-# Two shared cores stall at random: a deadline per example would measure the machine.
-# Seeds are fixed, so that a commit passes or fails everywhere alike; `make test-random` draws new examples.
+# No deadline per example, because shared cores stall at random. Seeds are fixed, so that a commit has the same result
+# everywhere. `make test-random` draws new examples.
 settings.register_profile("ci", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile(
     "random", deadline=None, derandomize=False, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
 )
-# Where CI is set, Hypothesis makes the same draws at each run unless told otherwise; here a seed says which.
+# If CI is set, Hypothesis draws the same examples in each run by default. This profile lets a seed choose them.
 settings.register_profile(
     "deep",
     deadline=None,
@@ -28,7 +28,7 @@ settings.register_profile(
     max_examples=int(os.environ.get("TESTS_DEEP_EXAMPLES", "100000")),
     suppress_health_check=list(HealthCheck),
 )
-# Planted faults are to be found, not explained: no search for the least example, and the same draws at each run.
+# Planted faults only have to be detected, so this profile skips shrinking and uses fixed draws.
 settings.register_profile(
     "mutations", deadline=None, derandomize=True, phases=[Phase.generate], suppress_health_check=list(HealthCheck)
 )
@@ -36,7 +36,7 @@ settings.load_profile(os.environ.get("TESTS_HYPOTHESIS_PROFILE", "ci"))
 
 
 def pytest_collection_finish() -> None:
-    """What was found stays until the end, and is not looked through again; the tests run as programs do."""
+    """Freezes the collected objects so that the garbage collector skips them, and restores its normal thresholds."""
     gc.freeze()
     gc.set_threshold(*_THRESHOLD)
 
@@ -45,7 +45,7 @@ def pytest_collection_finish() -> None:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Where every tool is required, a skip is a failure."""
+    """Turns a skipped test into a failure in environments that must have every tool."""
     report = yield
     if report.skipped and os.environ.get("TESTS_REQUIRE_TOOLS") == "1":
         report.outcome = "failed"
@@ -59,7 +59,7 @@ def _reason(call: pytest.CallInfo[Any]) -> str:
 
 @pytest.fixture
 def no_collector() -> Iterator[None]:
-    """Only what is in no reference cycle leaves memory, as in a node between two collections."""
+    """Disables the garbage collector, so that objects in reference cycles stay, as in a node between collections."""
     gc.disable()
     yield
     gc.enable()

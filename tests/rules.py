@@ -1,4 +1,4 @@
-"""Where the rules of the mesh stand in the code, each with the test that shows it."""
+"""Table of the mesh's rules, each with the file that implements it and the test that shows it."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ class Row(NamedTuple):
     """One rule.
 
     Attributes:
-        question: that it answers.
-        rule: in one or two sentences.
-        file: that decides it.
+        question: the question that the rule answers.
+        rule: the rule in one or two sentences.
+        file: the file that implements it.
         test: `FILE::NAME`.
     """
 

@@ -1,10 +1,10 @@
-"""Replicas that synchronise by states or deltas alone: the bases of `mesh_bytes`.
+"""Replicas that synchronise only by full states or deltas, as baselines for `mesh_bytes`.
 
-Each replica sends to its neighbours once a round. No message is lost, so no replica resends or acknowledges anything. A
-replica knows and sends sets of whole updates; the benchmark computes the bytes of a message.
+Each replica sends to its neighbours once per round. No message is lost, so nothing is resent or acknowledged. Replicas
+exchange sets of whole updates, and the benchmark computes the size of each message.
 
-Source: Enes, Almeida, Baquero, Leitao, ICDE 2019; BP leaves out what came from the receiver, RR keeps of a received
-delta only what was news.
+Source: Enes, Almeida, Baquero, Leitao, ICDE 2019. BP omits updates that came from the receiver, and RR keeps only the
+new part of a received delta.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ Message = frozenset[Update]
 
 
 class FullState:
-    """A replica that sends all it has, as long as something changed."""
+    """A replica that sends its full state whenever it has changed."""
 
     def __init__(self) -> None:
         self.known: Message = frozenset()
         self.is_changed = False
 
     def receive(self, message: Message, source: int | None) -> None:
-        """Takes what a neighbour sent; an own update has no source."""
+        """Receives a neighbour's message, or a local update if `source` is None."""
         news = message - self.known
         if news:
             self.known |= news
@@ -43,35 +43,35 @@ class FullState:
 
 
 class PlainDelta(FullState):
-    """A replica that sends what it got since the last round, joined, if any of it was news."""
+    """A replica that sends the join of all messages since the last round that contained anything new."""
 
     def __init__(self) -> None:
         super().__init__()
         self.buffer: Message = frozenset()
 
     def keep(self, message: Message, news: Message, source: int | None) -> None:
-        """Remembers all of a message."""
+        """Buffers the whole message."""
         self.buffer |= message
 
     def messages(self, neighbours: Sequence[int]) -> dict[int, Message]:
-        """The join of what was kept, to all."""
+        """Sends the join of the buffer to all neighbours."""
         kept, self.buffer = self.buffer, frozenset()
         return dict.fromkeys(neighbours, kept) if kept else {}
 
 
 class BpRr(FullState):
-    """A replica that keeps of a message only what was news (RR), and does not send it back (BP)."""
+    """A replica that buffers only the new part of a message (RR), and does not send it back to its source (BP)."""
 
     def __init__(self) -> None:
         super().__init__()
         self.buffer: list[tuple[Message, int | None]] = []
 
     def keep(self, message: Message, news: Message, source: int | None) -> None:
-        """Remembers the news, and who sent it."""
+        """Buffers the new updates with their source."""
         self.buffer.append((news, source))
 
     def messages(self, neighbours: Sequence[int]) -> dict[int, Message]:
-        """To each neighbour the join of what did not come from it."""
+        """Sends each neighbour the join of the updates that came from other sources."""
         kept, self.buffer = self.buffer, []
         groups = {
             each: frozenset[Update]().union(*(news for news, source in kept if source != each)) for each in neighbours

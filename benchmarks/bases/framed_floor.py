@@ -1,7 +1,7 @@
-"""Base `framed msgpack floor`: length-prefixed msgpack over asyncio TCP, with coalesced writes.
+"""Baseline `framed msgpack floor`: length-prefixed msgpack over asyncio TCP, with coalesced writes.
 
-The least that a call between two processes costs in Python: no channels, credits, handshake, limits or keepalives.
-Requests made in one turn of the loop leave as one write; so do the replies to what one read brought.
+This is the minimum cost of a call between two Python processes: no channels, credits, handshake, limits or keepalives.
+The requests of one loop iteration are sent in one write, and so are the replies to one read.
 
 Run as `python -m benchmarks.bases.framed_floor serve`, or `client JOB`.
 """
@@ -26,7 +26,7 @@ def frame(message: list[Any]) -> bytes:
 
 
 class Frames(asyncio.Protocol):
-    """Cuts what arrives into messages; what is sent in one turn of the loop is one write."""
+    """Splits incoming bytes into messages, and coalesces the messages of one loop iteration into one write."""
 
     def __init__(self) -> None:
         self._received = bytearray()
@@ -35,11 +35,11 @@ class Frames(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Keeps the transport."""
-        # uvloop has transports of its own, which are no subclasses.
+        # uvloop's transports are not subclasses of `asyncio.Transport`.
         self._transport = cast("asyncio.Transport", transport)
 
     def send(self, message: list[Any]) -> None:
-        """Queues a message for the end of this turn."""
+        """Queues a message until the end of this loop iteration."""
         if not self._queued:
             asyncio.get_running_loop().call_soon(self._flush)
         self._queued.append(frame(message))
@@ -66,7 +66,7 @@ class EchoServer(Frames):
     """Sends every message back."""
 
     def data_received(self, data: bytes) -> None:
-        """One write for all that came with one read."""
+        """Replies to all messages of one read with one write."""
         replies = [frame([number, actor, action, sent]) for number, actor, action, sent in self.take(data)]
         if replies:
             self._transport.write(b"".join(replies))

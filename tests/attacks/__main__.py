@@ -1,6 +1,6 @@
-"""`python -m tests.attacks [--json]`: tries each attack of the table and says which are defended.
+"""`python -m tests.attacks [--json]`: runs the tests of each attack in the table and reports which are defended.
 
-Exit status 0 if every test of every row passes. `--markdown` writes the table as docs/reference/evidence.md has it.
+Exits with 0 if all tests pass. `--markdown` prints the table for docs/reference/evidence.md.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 
 
 class Verdicts:
-    """Collects how each test ended, by its name without parameters."""
+    """Pytest plugin that collects each test's outcome, keyed by test name without parameters."""
 
     def __init__(self) -> None:
         self.passed: set[str] = set()
@@ -70,7 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def markdown() -> str:
-    """The table as docs/reference/evidence.md has it."""
+    """Renders the table for docs/reference/evidence.md."""
     lines = [
         "## Attacks",
         "",

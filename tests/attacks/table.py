@@ -1,8 +1,8 @@
-"""The attacks that systems of this kind met, with what stands against each here, and the tests that show it.
+"""Table of known attacks on systems of this kind, with the defence against each and the tests that show it.
 
-A row is defended when all of its tests pass and nothing is left open. What is left open by the wire, or not built,
-stands in `limit`: then the row is a documented limit, its tests show how far the guard goes, and SECURITY.md says the
-same.
+An attack is defended if all of its tests pass and no risk remains. A risk that the wire protocol cannot prevent, or
+whose defence is not built, is described in `limit`. Such a row is a documented limit: its tests show how far the
+defence goes, and SECURITY.md states the same limit.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ class Row:
     """One attack.
 
     Attributes:
-        attack: what is tried.
-        guard: what stands against it.
-        tests: `FILE::NAME` of each; a name without parameters stands for all of them.
-        limit: what stays possible; empty if nothing does.
+        attack: what the attacker tries.
+        guard: the defence.
+        tests: each as `FILE::NAME`. A name without parameters covers all its parameters.
+        limit: the remaining risk, or empty if there is none.
     """
 
     attack: str

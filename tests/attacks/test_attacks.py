@@ -1,4 +1,4 @@
-"""Attacks that no other test tries as a whole; see `table` for all of them."""
+"""Attacks that no other test covers end to end. `table` lists all attacks."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ VERSIONS = bytes([1, 5, 2, 2, 5, 4])
 
 
 class Cluster:
-    """Members that know each other and send sealed packets; everything that crossed is recorded."""
+    """Gossip members that know each other and exchange encrypted packets. All packets are recorded."""
 
     def __init__(self, count: int) -> None:
         rng = Random(1)
@@ -80,7 +80,7 @@ class Cluster:
                 swim.take_events()
 
     def tables(self) -> list[list[tuple[object, ...]]]:
-        """What each knows of all."""
+        """Returns each member's view of the membership."""
         return [
             sorted((member.name, member.state.name, member.incarnation, member.meta) for member in swim.members())
             for swim in self.members.values()
@@ -153,8 +153,8 @@ def test_a_type_url_that_only_ends_alike_is_no_state(type_url: str) -> None:
 def test_protobuf_and_json_become_each_other_in_known_places_only() -> None:
     users = {(path.name, name.rpartition(".")[2]) for path, name in _imports() if "json_format." in name}
 
-    # What the command line and the page show of an answer; calls by the user's own files; and an argument that a
-    # handler wants as a message, in the host's process.
+    # Allowed uses: the command line and the web UI display replies, calls follow the user's own `.proto` files, and the
+    # host process converts an argument for a handler that takes a message.
     printed = {("json_values.py", "MessageToDict"), ("json_values.py", "SerializeToJsonError")}
     called = {("transcoding.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
     taken = {("checks.py", name) for name in ("Error", "ParseDict")}

@@ -1,8 +1,8 @@
-"""`python -m tests.conformance --address HOST:PORT [--address ...] [--json]`: tries a node against Spawn's protocol.
+"""`python -m tests.conformance --address HOST:PORT [--address ...] [--json]`: tests a node against Spawn's protocol.
 
-The suite is the user function too: the node must call it where `--callback` says, by Spawn's setting
-`USER_FUNCTION_PORT`. With several addresses, actors are registered with the first node and called through the others.
-Exit status 0 if all cases passed.
+The suite also acts as the user function, so the node must call it at the `--callback` address (Spawn's setting
+`USER_FUNCTION_PORT`). With several addresses, actors are registered at the first node and called through the others.
+Exits with 0 if all cases pass.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 async def run(cases: Sequence[Case], addresses: list[str], callback: str) -> int:
-    """How many of these cases pass."""
+    """Runs the cases and returns how many passed."""
     host, _, port = callback.rpartition(":")
     mesh = Mesh(addresses)
     await mesh.start(host=host, port=int(port))
@@ -45,7 +45,7 @@ async def run(cases: Sequence[Case], addresses: list[str], callback: str) -> int
             async with asyncio.timeout(60):
                 await mesh.run(case)
             passed += 1
-        except Exception as error:  # whatever it was, the case did not pass
+        except Exception as error:  # any exception fails the case
             print(f"FAILED {case.name}: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
     await mesh.function.stop()
     return passed

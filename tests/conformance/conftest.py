@@ -1,4 +1,4 @@
-"""Nodes for the suite: one, and three that registrations and calls are spread over."""
+"""Fixtures for the suite: a single node, and three nodes that share registrations and calls."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.nursery.node import NurseryNode
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["one node", "three nodes"])
 async def mesh(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Mesh]:
-    """As many nodes as the parameter says, and the user function that the first of them calls."""
+    """Starts the parametrized number of nodes, and the user function that the first node calls."""
     folder = tmp_path_factory.mktemp("conformance")
     print(f"logs in {folder}")
     made = Mesh([])

@@ -1,4 +1,4 @@
-"""The released SDKs, as far as a node can tell them apart: their headers, their messages, how they answer and fail."""
+"""Models of Spawn's released SDKs as a node sees them: their headers, messages, responses and failures."""
 
 from __future__ import annotations
 
@@ -40,18 +40,17 @@ class ActorSpec:
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """One SDK.
+    """The behaviour of one SDK.
 
     Attributes:
-        name: of the SDK.
-        schema: its message classes.
-        headers: of each POST.
-        snapshot_ms, deactivate_ms: its defaults; 0 when it leaves them out.
-        sends_state: it registers an initial state.
-        puts_tags_in: the message that has an actor's tags.
-        ok: the head of a good answer, without its end.
-        is_chunked: answers come in chunks.
-        failure: what a handler that raised looks like; None for a closed connection, no bytes for an answer that only
+        schema: the SDK's message classes.
+        headers: sent with each POST.
+        snapshot_ms, deactivate_ms: the SDK's defaults, or 0 if it omits them.
+        sends_state: whether it registers an initial state.
+        puts_tags_in: the message that carries an actor's tags.
+        ok: the head of a successful response, without its terminator.
+        is_chunked: whether responses use chunked encoding.
+        failure: the response if a handler raises. None closes the connection, and empty bytes mean a response that only
             lacks `updated_context`.
     """
 
@@ -66,10 +65,10 @@ class Dialect:
     is_chunked: bool
     failure: bytes | None
 
-    # --- towards the node
+    # --- requests to the node
 
     def registration(self, system: str, *actors: ActorSpec) -> bytes:
-        """A `RegistrationRequest`."""
+        """Builds a `RegistrationRequest`."""
         request = self.schema.RegistrationRequest()
         info = request.service_info
         info.service_name = info.support_library_name = f"{self.name}_sdk"
@@ -89,7 +88,7 @@ class Dialect:
         metadata: Mapping[str, str] | None = None,
         caller: str = "",
     ) -> bytes:
-        """An `InvocationRequest`; the payload `noop` stands for the other half of the oneof."""
+        """Builds an `InvocationRequest`. The payload `noop` selects the other field of the oneof."""
         request = self.schema.InvocationRequest(action_name=action)
         request.system.name = system
         request.actor.id.name = actor
@@ -107,12 +106,12 @@ class Dialect:
         return bytes(request.SerializeToString())
 
     def spawn(self, system: str, actor: str, parent: str) -> bytes:
-        """A `SpawnRequest`."""
+        """Builds a `SpawnRequest`."""
         request = self.schema.SpawnRequest()
         request.actors.add(name=actor, system=system, parent=parent)
         return bytes(request.SerializeToString())
 
-    # --- towards the node, as its user function
+    # --- responses of the user function
 
     def answer(
         self,
@@ -124,7 +123,10 @@ class Dialect:
         is_checkpoint: bool = False,
         workflow: Callable[[Any], object] = lambda workflow: None,
     ) -> bytes:
-        """A good answer, as HTTP; `workflow` fills its workflow. What the SDK adds by itself stands in it too."""
+        """Builds a successful HTTP response, including the fields that the SDK adds.
+
+        `workflow` fills in the workflow.
+        """
         response = self.schema.ActorInvocationResponse(
             actor_name=invocation.actor.name, actor_system=invocation.actor.system, checkpoint=is_checkpoint
         )
@@ -149,7 +151,7 @@ class Dialect:
         return self.response(response.SerializeToString())
 
     def fail(self, invocation: Any) -> bytes | None:
-        """What comes back when the handler raises."""
+        """Builds the SDK's response for a handler that raised."""
         if self.failure != b"":
             return self.failure
         named = self.schema.ActorInvocationResponse(
@@ -158,7 +160,7 @@ class Dialect:
         return self.response(named.SerializeToString())
 
     def response(self, body: bytes) -> bytes:
-        """A good answer with this body."""
+        """Builds a successful HTTP response with this body."""
         if not self.is_chunked:
             return self.ok + b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         chunk = b"%x\r\n%b\r\n" % (len(body), body) if body else b""

@@ -1,4 +1,4 @@
-"""A user function: an HTTP server that answers invocations, and remembers what came and in how many pieces."""
+"""A fake user function: an HTTP server that answers invocations and records each request and how many reads it took."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from tests.conformance.wire import Request
 
 PATH: Final = "/api/v1/actors/actions"
 
-# Of the loop, from a socket that was accepted to `connection_made`, and some more.
+# Loop iterations between accepting a socket and `connection_made`, plus a margin.
 _PASSES_TO_CONNECT: Final = 5
 
-# What to send back, as bytes of HTTP; two parts go apart, the second when the first is acknowledged; None closes the
-# connection without an answer.
+# The raw HTTP response. Of a pair, the second part is sent after the first is acknowledged. None closes the connection
+# without a response.
 Answer = bytes | tuple[bytes, bytes] | None
 Handler = Callable[[Request], Awaitable[Answer]]
 
 
 class UserFunction:
-    """Listens on one port; what it does with a request is `handler`'s business, which a case sets.
+    """Listens on one port and passes each request to `handler`, which the test case sets.
 
     Attributes:
         requests: all that came, in order.
@@ -38,11 +38,11 @@ class UserFunction:
 
     @property
     def port(self) -> int:
-        """Where it listens, also while it doesn't."""
+        """The port, which stays the same while the server is stopped."""
         return self._address[1]
 
     async def start(self) -> None:
-        """Begins to listen, on the port of before if there was one."""
+        """Starts listening, on the previous port if there is one."""
         host, port = self._address
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(self._connect, host, port)
@@ -59,7 +59,7 @@ class UserFunction:
         await asyncio.sleep(0)
 
     async def _stop_accepting(self, server: asyncio.Server) -> None:
-        """Lets in who was accepted: asyncio of Python 3.11 leaks such sockets once the server is closed."""
+        """Completes accepted connections first, because asyncio in Python 3.11 leaks them when the server closes."""
         loop = asyncio.get_running_loop()
         for listening in server.sockets:
             loop.remove_reader(listening.fileno())
@@ -71,11 +71,11 @@ class UserFunction:
         return _Connection(self, self._count)
 
     def opened(self, connection: _Connection) -> None:
-        """A connection is there."""
+        """Records a new connection."""
         self._connections.add(connection)
 
     def closed(self, connection: _Connection) -> None:
-        """A connection is gone."""
+        """Records that a connection has closed."""
         self._connections.discard(connection)
 
     @property
@@ -84,7 +84,7 @@ class UserFunction:
         return {connection.number for connection in self._connections}
 
     async def answer(self, request: Request) -> Answer:
-        """What to send back."""
+        """Returns the response to a request."""
         self.requests.append(request)
         return await self._handler(request)
 
@@ -107,7 +107,7 @@ class _Connection(asyncio.Protocol):
         self._function.closed(self)
 
     def close(self) -> None:
-        """Ends it at once."""
+        """Closes the connection immediately."""
         self._transport.abort()
 
     def data_received(self, data: bytes) -> None:

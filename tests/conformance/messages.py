@@ -1,4 +1,4 @@
-"""Classes of the messages in `.proto` files, without generated code."""
+"""Builds message classes from `.proto` files without generated code."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from crdtmesh.edge.contracts.proto_files import read_protos
 
 
 def load(protos: Path) -> dict[str, Any]:
-    """The classes by their short names; the SDK reads such messages from then on."""
+    """Returns the classes by short name. From then on the SDK can decode these messages."""
     pool, found = descriptor_pool.Default(), {}
     for file in read_protos(protos).file:
         try:
-            pool.FindFileByName(file.name)  # one of protobuf's own
+            pool.FindFileByName(file.name)  # a file that ships with protobuf
         except KeyError:
             pool.AddSerializedFile(file.SerializeToString())
         for message in file.message_type:

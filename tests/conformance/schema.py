@@ -1,7 +1,7 @@
 """Spawn's messages as each SDK declares them, built from tables of their fields.
 
-Nothing here comes from this project's own `.proto` files: the suite would not notice a number that is wrong in them.
-A dialect has its own package, and where SDKs differ its own fields.
+Nothing here comes from this project's `.proto` files, because the suite could then not detect a wrong field number in
+them. Each dialect has its own package, and its own fields where the SDKs differ.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Schema:
 
 
 def build(package: str, changes: Mapping[str, str] | None = None) -> Schema:
-    """The classes under a package, with some messages declared otherwise."""
+    """Builds the classes in a package, with different declarations for some messages."""
     file = descriptor_pb2.FileDescriptorProto(name=f"{package}.proto", package=package, syntax="proto3")
     file.dependency.append("google/protobuf/any.proto")
     messages = dict(line.split(":", 1) for line in SHEET.strip().splitlines())

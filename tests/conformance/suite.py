@@ -1,7 +1,7 @@
-"""What a case can do, and the list of all cases.
+"""The API that conformance cases use, and the registry of all cases.
 
-A case is a claim about Spawn's protocol. It has an actor system of its own, so that cases don't see each other. Run
-against several nodes it registers with the first and calls through another one.
+A case is a claim about Spawn's protocol. Each case has its own actor system, so that cases are isolated. With several
+nodes, a case registers at the first node and calls through another.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.conformance.wire import Request, Response, post, send
 
 OK, NOT_FOUND, ERROR = 1, 2, 3
 PREFIX: Final = "/api/v1"
-# What one node knows reaches the others by gossip and replication; seconds on a busy machine.
+# Time for gossip and replication to reach the other nodes, which takes seconds on a busy machine.
 SPREAD_TIMEOUT_S: Final = 10.0
 PAYLOAD: Final[AnyParts] = ("type.googleapis.com/shop.Sale", b"\x08\x03\xff\x00")
 
@@ -30,12 +30,12 @@ class Failed(AssertionError):
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One claim.
+    """One claim about the protocol.
 
     Attributes:
-        area: of the protocol, such as registration.
-        claim: what is tried.
-        run: raises when it is not so.
+        area: the part of the protocol, such as registration.
+        claim: the behaviour under test.
+        run: raises if the claim does not hold.
     """
 
     area: str
@@ -44,7 +44,7 @@ class Case:
 
     @property
     def name(self) -> str:
-        """Area and claim."""
+        """The case's name, made of its area and its claim."""
         return f"{self.area} {self.claim}"
 
 
@@ -80,12 +80,12 @@ def each_dialect(area: str, claim: str) -> Callable[[DialectBody], DialectBody]:
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """One invocation that the user function got.
+    """One invocation that the user function received.
 
     Attributes:
-        dialect: of the SDK that it plays.
-        request: as it came.
-        invocation: the `ActorInvocation` in it.
+        dialect: the SDK that the user function imitates.
+        request: the raw HTTP request.
+        invocation: the `ActorInvocation` in the request.
     """
 
     dialect: Dialect
@@ -93,21 +93,21 @@ class Turn:
     invocation: Any
 
     def answer(self, payload: AnyParts | str | None = None, **given: Any) -> bytes:
-        """A good answer of this SDK."""
+        """Builds a successful response in this SDK's dialect."""
         return self.dialect.answer(self.invocation, payload, **given)
 
     def echo(self) -> bytes:
-        """The payload that came, back."""
+        """Builds a response that returns the received payload."""
         return self.answer(payload_of(self.invocation))
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What a caller got.
+    """The reply that a caller received.
 
     Attributes:
-        http: the response.
-        message: decoded.
+        http: the HTTP response.
+        message: its decoded body.
     """
 
     http: Response
@@ -115,7 +115,7 @@ class Reply:
 
     @property
     def payload(self) -> AnyParts | str | None:
-        """Type URL and bytes, `noop`, or None."""
+        """The payload as type URL and bytes, or `noop`, or None."""
         return payload_of(self.message)
 
 
@@ -123,7 +123,7 @@ Handler = Callable[[Turn], Awaitable[Answer]]
 
 
 async def echo(turn: Turn) -> Answer:
-    """Answers with what came."""
+    """Handler that returns the received payload."""
     return turn.echo()
 
 
@@ -148,8 +148,7 @@ class Mesh:
     async def run(self, case: Case) -> None:
         """Runs one case.
 
-        Raises:
-            Failed: it is not so.
+        Raises: Failed if the claim does not hold.
         """
         test = Run(self, f"conformance-{secrets.token_hex(6)}")
         self.runs[test.system] = test
@@ -161,7 +160,7 @@ class Mesh:
             del self.runs[test.system]
 
     async def _answer(self, request: Request) -> Answer:
-        """Hands an invocation to the run of its system; the classes of one dialect read that much of all."""
+        """Routes an invocation to the run that owns its system. Any dialect's classes can read the system name."""
         actor = NODE.schema.ActorInvocation.FromString(request.body).actor
         test = self.runs.get(actor.system)
         return None if test is None else await test.take(request, actor.name)
@@ -195,7 +194,7 @@ class Run:
         return await handler(turn)
 
     def on(self, actor: str, handler: Handler, dialect: Dialect = NODE) -> None:
-        """What the user function does for an actor."""
+        """Sets the user function's handler for an actor."""
         self._handlers[actor] = (dialect, handler)
 
     # --- the node
@@ -210,7 +209,7 @@ class Run:
         headers: Mapping[str, str | None] | None = None,
         is_chunked: bool = False,
     ) -> Response:
-        """One POST as the SDK sends it; a header of None is left out."""
+        """Sends a POST as the SDK does. A header whose value is None is omitted."""
         merged = {**dialect.headers, **(headers or {})}
         fields = {name: value for name, value in merged.items() if value is not None}
         return await send(address or self.caller, post(path, body, fields, is_chunked=is_chunked))
@@ -244,7 +243,7 @@ class Run:
         system: str = "",
         **given: Any,
     ) -> Reply:
-        """One call."""
+        """Calls an actor."""
         system = system or self.system
         body = dialect.invocation(system, actor, action, payload, **given)
         return await self.invoke_bytes(body, dialect=dialect, address=address, actor=actor)
@@ -252,13 +251,15 @@ class Run:
     async def invoke_bytes(
         self, body: bytes, *, dialect: Dialect = NODE, address: str = "", actor: str = "actor"
     ) -> Reply:
-        """A call whose body is given."""
+        """Calls an actor with a raw request body."""
         path = f"{PREFIX}/system/{self.system}/actors/{quote(actor, safe='')}/invoke"
         response = await self.post(path, body, dialect=dialect, address=address)
         return Reply(response, dialect.schema.InvocationResponse.FromString(response.body))
 
     async def give_up(self, call: asyncio.Task[Reply], *, turns: int) -> None:
-        """Ends the connection of a call during the last of so many turns; the node must end that turn's likewise."""
+        """Disconnects a call during the last of the given number of turns, and expects the node to disconnect that
+        turn.
+        """
 
         async def has_begun() -> bool:
             return turns == len(self.turns)
@@ -274,7 +275,7 @@ class Run:
         expect(True, await eventually(is_closed), "the connection to the user function is closed")
 
     async def state(self, actor: str, *, dialect: Dialect = NODE, address: str = "") -> AnyParts | str | None:
-        """The state by a read action."""
+        """Reads the state through a built-in read action."""
         reply = await self.invoke(actor, "getState", dialect=dialect, address=address)
         succeeded(reply)
         return reply.payload
@@ -288,13 +289,13 @@ class Run:
 
 
 def payload_of(message: Any) -> AnyParts | str | None:
-    """Type URL and bytes, `noop`, or None."""
+    """Returns the payload as type URL and bytes, or `noop`, or None."""
     kind = message.WhichOneof("payload")
     return (message.value.type_url, message.value.value) if kind == "value" else kind
 
 
 async def eventually(check: Callable[[], Awaitable[bool]], timeout_s: float = SPREAD_TIMEOUT_S) -> bool:
-    """Repeats a check until it holds; False when the time is over."""
+    """Repeats a check until it holds. Returns False on timeout."""
     loop = asyncio.get_running_loop()
     until_s = loop.time() + timeout_s
     while not await check():
@@ -311,13 +312,13 @@ def expect(expected: object, actual: object, about: object = "") -> None:
 
 
 def succeeded(reply: Reply) -> None:
-    """The call went well: 200, status OK, no words."""
+    """Checks that the call succeeded: HTTP 200, status OK and no error message."""
     expect(200, reply.http.status, reply.message)
     expect((OK, ""), (reply.message.status.status, reply.message.status.message))
 
 
 def failed(reply: Reply, words: str = "", *, statuses: tuple[int, ...] = (ERROR,), http: int = 500) -> None:
-    """The call failed: not 200, a message that says so in words, and no payload."""
+    """Checks that the call failed: an HTTP status other than 200, an error message and no payload."""
     expect(http, reply.http.status, reply.message)
     status = reply.message.status
     if status.status not in statuses or words not in status.message or not status.message:

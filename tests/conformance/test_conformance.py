@@ -1,4 +1,4 @@
-"""Each case of the suite, on one node and across three."""
+"""Runs each conformance case on one node and across three nodes."""
 
 from __future__ import annotations
 

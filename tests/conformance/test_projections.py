@@ -1,4 +1,4 @@
-"""Projections, live: the SDKs register actors without a word of them, and the contract says who follows whom."""
+"""Projections on a real node. The SDKs register plain actors, and only the contract declares the projections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raw HTTP/1.1, as bytes: what a client sends and gets, and what a server got."""
+"""Raw HTTP/1.1 helpers that send and parse requests and responses as bytes."""
 
 from __future__ import annotations
 
@@ -11,13 +11,7 @@ TIMEOUT_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """What came back.
-
-    Attributes:
-        status: the status code.
-        headers: by lower-case name.
-        body: all of it, decompressed.
-    """
+    """An HTTP response. Header names are in lower case, and the body is complete and decompressed."""
 
     status: int
     headers: dict[str, str]
@@ -26,14 +20,13 @@ class Response:
 
 @dataclass(slots=True)
 class Request:
-    """What a server got.
+    """An HTTP request as a server received it.
 
     Attributes:
         line: method, path and version.
         headers: by lower-case name.
-        body: all of it.
-        pieces: how many reads it took, from the first byte to the last.
-        connection: number of the connection it came on.
+        pieces: the number of reads from the first byte to the last.
+        connection: the number of the connection that carried it.
     """
 
     line: str = ""

@@ -1,4 +1,4 @@
-"""One machine of `test_gossip_lan`: an agent that prints the names of those present, a line for each change."""
+"""One machine of `test_gossip_lan`: a gossip agent that prints the member names whenever they change."""
 
 import asyncio
 import sys
@@ -7,12 +7,12 @@ from gossip import LOCAL, Agent, AgentConfig, Endpoint, MdnsDiscovery
 
 
 async def main(name: str, bind: str, address: str) -> None:
-    """Runs until it is killed.
+    """Runs the agent until it is killed.
 
     Args:
-        name: of the member.
-        bind: address to bind; one that stands for all uses all interfaces.
-        address: of this machine.
+        name: the member's name.
+        bind: the address to bind to. A wildcard address uses all interfaces.
+        address: this machine's address.
     """
     discovery = MdnsDiscovery(() if bind in ("::", "0.0.0.0") else (bind,))
     config = AgentConfig(

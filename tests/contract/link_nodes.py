@@ -20,7 +20,7 @@ NOBODY = 1  # a port on loopback where nothing listens
 
 
 class Node:
-    """A link manager and what it said."""
+    """A link manager and the callbacks that it made."""
 
     def __init__(
         self, name: str, *, start: int = 0, cluster: str = "c", security: LinkSecurity | None = None, **options: Any
@@ -66,7 +66,7 @@ class Node:
         self.manager.set_peers({node.name: node.address for node in nodes})
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait for something that a callback of this node changes."""
+        """Waits for a condition that a callback of this node changes."""
         async with asyncio.timeout(PATIENCE_S):
             while not condition():
                 self._changed.clear()
@@ -83,7 +83,7 @@ class Node:
 
 
 async def eventually(condition: Callable[[], bool]) -> None:
-    """Wait for something that no callback tells."""
+    """Polls for a condition that no callback signals."""
     async with asyncio.timeout(PATIENCE_S):
         while not condition():  # noqa: ASYNC110 - counters of sockets change without an event
             await asyncio.sleep(0.005)

@@ -1,4 +1,4 @@
-"""The wire, the runtime and the SDK mean the same by the same number: the edge passes numbers on without a table."""
+"""The wire, the runtime and the SDK use the same numeric codes, because the edge forwards them without translation."""
 
 from crdtmesh.crdts import registry
 from crdtmesh.runtime.definition import Kind

@@ -1,4 +1,4 @@
-"""Dialling with a time limit, while the process stands still."""
+"""Connect timeouts while the process is stalled."""
 
 import asyncio
 import time
@@ -16,7 +16,7 @@ ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
 class Stalled(asyncio.Protocol):
-    """Stands still when it gets its connection, and notes what it is told."""
+    """A protocol that blocks the loop when it connects, and records its callbacks."""
 
     def __init__(self) -> None:
         self.told: list[str] = []
@@ -33,7 +33,7 @@ class Stalled(asyncio.Protocol):
 
 
 async def until_closed(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """A server's side that closes when its client does."""
+    """Server handler that closes the connection when the client does."""
     try:
         await reader.read()
     finally:

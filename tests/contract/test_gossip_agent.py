@@ -1,4 +1,4 @@
-"""Agents in one event loop, over real sockets on loopback and over memory: they find and lose each other."""
+"""Gossip agents in one event loop detect joins and failures, over loopback sockets and over the in-memory transport."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -43,7 +43,7 @@ async def start(request: pytest.FixtureRequest) -> AsyncIterator[Start]:
 
 
 async def until(claim: Callable[[], bool], *, seconds: float = 15.0) -> None:
-    """Waits for something that happens on real sockets in its own time."""
+    """Waits in real time for a condition that depends on real sockets."""
     async with asyncio.timeout(seconds):
         while not claim():  # noqa: ASYNC110 - what is waited for happens in other sockets' time
             await asyncio.sleep(0.01)
@@ -68,7 +68,7 @@ async def three(start: Start) -> list[Agent]:
 
 
 class Listed:
-    """A way to be found that only writes down who announced itself."""
+    """A fake discovery method that only records announcements."""
 
     def __init__(self) -> None:
         self.endpoints: list[Endpoint] = []
@@ -139,7 +139,8 @@ async def test_two_agents_of_one_name_both_hear_of_it_and_the_first_stays(
     a, b, c = await three(start)
     holder = await start("d", join=(a.local.endpoint,), metrics=lambda name, value, attributes: measured.append(name))
     await until(lambda: all("d" in present(agent) for agent in (a, b, c)))
-    await until(lambda: holder.counters.packets_received > 50)  # it has been probed, as an established member is
+    # Wait until it has been probed like an established member.
+    await until(lambda: holder.counters.packets_received > 50)
     twin = await start("d", join=(a.local.endpoint,))
 
     await until(lambda: all(agent.counters.name_conflicts for agent in (holder, twin)))
@@ -187,7 +188,7 @@ async def test_a_broadcast_reaches_the_others(start: Start) -> None:
 
     hearing = asyncio.gather(hear(b), hear(c))
     async with asyncio.timeout(10):
-        while not hearing.done():  # best effort: pings to one member may take all copies of a message with them
+        while not hearing.done():  # delivery is best effort: pings to one member may use up all copies of a message
             a.broadcast(b"hello")
             await asyncio.wait([hearing], timeout=0.5)
 

@@ -47,7 +47,7 @@ async def test_agents_of_one_cluster_find_each_other_by_multicast_and_ignore_oth
 
 async def test_a_newcomer_finds_a_running_node_without_waiting_for_its_own_registration() -> None:
     async with agent("a", "shops", "_gossiptest2._tcp.local.") as first:
-        await asyncio.sleep(1.5)  # registration probes for a second; nothing to advance, the protocol's time is real
+        await asyncio.sleep(1.5)  # mDNS registration probes for a second of real time
         async with agent("b", "shops", "_gossiptest2._tcp.local.") as second:
             await until(lambda: {"a", "b"} == present(first) == present(second), seconds=0.9)
 
@@ -60,7 +60,7 @@ async def test_closing_while_registering_is_clean() -> None:
 
 
 async def test_a_node_that_can_send_to_nobody_says_so(caplog: pytest.LogCaptureFixture) -> None:
-    discovery = MdnsDiscovery(["192.0.2.7"])  # no address of this machine
+    discovery = MdnsDiscovery(["192.0.2.7"])  # this machine does not have this address
     await discovery.start(replace(OWN, endpoint=Endpoint("192.0.2.7", 7946)), lambda endpoint: None)
     await until(lambda: discovery.trouble is not None)
     await discovery.close()

@@ -23,9 +23,10 @@ SERVICE = "_mesh._udp.example"
 
 
 class NameServer(asyncio.DatagramProtocol):
-    """Answers every question with the same services, and drops the first packets if told so.
+    """A DNS server that answers every query with the same services, and can drop the first packets.
 
-    Like a real one, it tells of a longer answer than the asker takes in a packet, and gives the whole of it by TCP.
+    Like a real server, it marks a response as truncated if it exceeds the client's packet size, and serves the full
+    response over TCP.
     """
 
     def __init__(self) -> None:
@@ -81,7 +82,7 @@ def answer(question: bytes, services: list[ServiceRecord], *, flags: int = 0x818
 
 
 async def listening() -> tuple[asyncio.DatagramTransport, NameServer, asyncio.Server]:
-    """A name server at a port that is free for packets and for TCP."""
+    """Starts a name server on a port that is free for both UDP and TCP."""
     while True:
         transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(
             NameServer, local_addr=("127.0.0.1", 0)
@@ -111,7 +112,7 @@ def configure(monkeypatch, text, *servers):
 
 
 async def find(discovery: DnsDiscovery, count: int) -> list[Endpoint]:
-    """The first candidates."""
+    """Returns the first candidates that discovery finds."""
     found: asyncio.Queue[Endpoint] = asyncio.Queue()
     await discovery.start(Announcement(cluster="c", node="n", endpoint=Endpoint("127.0.0.1", 1)), found.put_nowait)
     try:

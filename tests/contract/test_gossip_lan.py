@@ -21,7 +21,7 @@ def ip(*words: str) -> None:
 
 
 class Cable:
-    """Two machines, and what runs on them."""
+    """Two simulated machines and their processes."""
 
     def __init__(self) -> None:
         self.machines = tuple(f"test-{os.getpid()}-{side}" for side in "ab")
@@ -38,7 +38,7 @@ class Cable:
                 ip("-n", machine, "link", "set", adapter, "up")
 
     def unplug(self) -> None:
-        """Both adapters are gone."""
+        """Removes both adapters."""
         ip("-n", self.machines[0], "link", "delete", "eth0")
 
     async def run(self, machine: int, *command: str) -> asyncio.subprocess.Process:
@@ -51,7 +51,7 @@ class Cable:
         return process
 
     async def close(self) -> None:
-        """Ends all that runs."""
+        """Stops all processes."""
         for process in self._running:
             if process.returncode is None:
                 process.kill()
@@ -77,7 +77,7 @@ async def cable() -> AsyncIterator[Cable]:
 
 
 async def says(process: asyncio.subprocess.Process, expected: str) -> None:
-    """Waits for a line."""
+    """Waits until a process prints the expected line."""
     assert process.stdout is not None
     async with asyncio.timeout(PATIENCE_S):
         while (line := await process.stdout.readline()) != f"{expected}\n".encode():

@@ -1,4 +1,4 @@
-"""What an agent relies on in a transport: the same suite over real sockets and over memory."""
+"""The transport contract that a gossip agent relies on, tested over real sockets and over memory."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -19,7 +19,7 @@ Make = Callable[[Endpoint], Transport]
 
 
 class Recorder:
-    """Takes what comes in; `wait_for` returns when it is there."""
+    """Records incoming data. `wait_for` waits until it has arrived."""
 
     def __init__(self, *, is_accepting: bool = True) -> None:
         self.datagrams: list[tuple[bytes, Endpoint]] = []

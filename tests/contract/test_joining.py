@@ -1,4 +1,4 @@
-"""Invitations redeemed over real TLS: what comes back, and who is refused."""
+"""Redeeming invitations over real TLS: what the joining node receives, and which requests are rejected."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ NOW = dt.datetime.now(dt.UTC)
 
 
 class Host:
-    """A machine with an authority, and its server."""
+    """A machine with a certificate authority and its invitation server."""
 
     def __init__(self, path: Path, *, cluster: str = "home") -> None:
         self.folder = IdentityFolder(path)

@@ -109,7 +109,7 @@ async def test_abrupt_close_is_reported_and_the_link_comes_back() -> None:
 
 
 def stalls_as_it_connects(monkeypatch: pytest.MonkeyPatch, stall_s: float) -> None:
-    """Has this process stand still when the first connection that it dials has come about."""
+    """Stalls this process when its first outgoing connection is established."""
     made = Connection.connection_made
     stalled: list[Connection] = []
 
@@ -223,7 +223,7 @@ async def test_node_that_is_told_its_own_address_under_another_name_gives_up_pol
 
 
 async def say_hello(node: Node, *, name: str = "a") -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Dial by hand, as a peer would that has forgotten its other connections."""
+    """Dials manually, like a peer that has forgotten its other connections."""
     identity = LinkIdentity(cluster="c", node=name, start_id=f"{name}-0".encode())
     reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
     writer.write(LinkSession(LinkOptions(), identity, dials=True, now_ns=0).take_outgoing())
@@ -273,7 +273,7 @@ async def test_node_that_waits_twice_keeps_the_newer_connection() -> None:
 
 
 class Distrust(PlainLinks):
-    """A channel that proves nobody."""
+    """A channel that authenticates no peer."""
 
     def refusal(self, peer: LinkIdentity, channel: TlsChannel | None) -> str:
         return f"no certificate names {peer.node}"

@@ -1,4 +1,4 @@
-"""Link managers over TLS on loopback: who gets a link, who does not, and who is told why."""
+"""Link managers over TLS on loopback: which peers are accepted or rejected, and which side reports the reason."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NOW = dt.datetime.now(dt.UTC)
 
 
 class Office:
-    """An authority and the files of those it signed for."""
+    """A certificate authority and the files of the nodes that it signed."""
 
     def __init__(self, folder: Path, *, cluster: str = "c") -> None:
         folder.mkdir(exist_ok=True)
@@ -50,10 +50,10 @@ class Office:
 
 
 class Impostor(TlsLinks):
-    """Shows a certificate that is not its own, or none that names a node."""
+    """Presents another node's certificate, or a certificate that names no node."""
 
     def _check_own(self, accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> None:
-        """Not this one."""
+        """Skips the check of its own certificate."""
 
 
 @pytest.fixture

@@ -15,11 +15,11 @@ from tests.contract.test_links_tls import Office
 
 ITEMS = 1_000_000
 ITEM = bytes(92)
-# The consumer stands still for a while after each so many; the source never does.
+# The consumer pauses after this many items. The source never pauses.
 REST_EVERY = 20_000
 REST_S = 0.01
 OPTIONS = LinkOptions(queue_size_bytes_max=9 << 20)
-# Both sides are in this process: a full queue of the source, one window at the consumer, what the allocator keeps.
+# Both sides run in this process, so allow for the source's full queue, the consumer's window and allocator overhead.
 GROWTH_BYTES_MAX = 2 * OPTIONS.queue_size_bytes_max + 2 * OPTIONS.window_size_bytes + (8 << 20)
 
 
@@ -29,7 +29,7 @@ def _resident_bytes() -> int:
 
 
 class Consumer:
-    """Takes items in order, and rests again and again."""
+    """Consumes items in order, with regular pauses."""
 
     def __init__(self) -> None:
         self.taken = 0
@@ -84,7 +84,7 @@ async def test_a_million_items_to_a_slow_consumer_take_no_memory(tmp_path: Path)
 
 
 async def _feed(source: LinkManager, consumer: Consumer) -> int:
-    """Sends everything as fast as it is taken; by how much the process grew at most."""
+    """Sends all items as fast as they are accepted, and returns the peak memory growth of the process."""
     before, most = _resident_bytes(), 0
     for number in range(ITEMS):
         while not source.send("b", Channel.INVOKE, number.to_bytes(8) + ITEM):

@@ -1,4 +1,4 @@
-"""The contract of a store, over the real one, the one in memory and the one of the simulator."""
+"""The store contract, tested on the real store, the in-memory store and the simulator's store."""
 
 import random
 import threading
@@ -37,7 +37,7 @@ class Completions:
 
 
 class Bench:
-    """Makes stores on one and the same disk."""
+    """Creates stores that share one disk."""
 
     def __init__(self, make: Callable[[str, str, Completions], Store]) -> None:
         self._make = make
@@ -75,7 +75,7 @@ def bench(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Bench]:
 
 
 def reloaded(bench: Bench, *groups: list[Record]) -> list[Record]:
-    """What a second run loads after the first wrote these groups."""
+    """Writes these commit groups, reopens the store, and returns what it loads."""
     store = bench.store()
     store.open()
     for seq, records in enumerate(groups, start=1):

@@ -1,11 +1,11 @@
-"""`python -m tests.deep [--types A,B] [--examples N] [--part I/N] [--json]`: laws and histories, many times over.
+"""`python -m tests.deep [--types A,B] [--examples N] [--part I/N] [--json]`: long runs of the CRDT property tests.
 
-Each type is taken through chunks of examples, each with a seed of its own, until N were seen. What was done is kept in
-a file line by line, so a run that was broken off goes on where it stopped. The type with the fewest examples goes next.
-Several machines share the work by `--part 1/3`, `--part 2/3`, `--part 3/3`: each draws by seeds of its own until it has
-seen its share, and their files, one after the other, are the file of the whole.
+Each type runs in chunks of examples, each with its own seed, until it has seen N examples. The type with the fewest
+examples runs next. Finished chunks are appended to a file, so an interrupted run resumes. To share the work among
+machines, use `--part 1/3`, `--part 2/3` and `--part 3/3`. Each part uses its own seeds, and their files can be
+concatenated.
 
-Exit status 0 if nothing failed. A chunk that failed is not counted; it prints the command that repeats it.
+Exits with 0 if nothing failed. A failed chunk is not counted, and prints the command that reproduces it.
 """
 
 from __future__ import annotations
@@ -36,13 +36,12 @@ TESTS = (
 
 @dataclass(frozen=True)
 class Chunk:
-    """One chunk that passed: the examples of each law and of the histories of one type, their seed and what they cost.
+    """A chunk of examples of one type that passed.
 
     Attributes:
-        type_name: the type.
-        seed: of its draws.
-        examples: of each law, and of the histories.
-        seconds: of processor time; a shared machine makes of them any number on the clock.
+        seed: the seed of its examples.
+        examples: the number of examples for each law and for the histories.
+        seconds: CPU time, because wall time is meaningless on a shared machine.
     """
 
     type_name: str
@@ -83,11 +82,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def part_of(text: str) -> tuple[int, int]:
-    """A share of the work, such as 2/3.
-
-    Raises:
-        argparse.ArgumentTypeError: it is none.
-    """
+    """Parses a share of the work, such as 2/3. Raises `argparse.ArgumentTypeError` if it is malformed."""
     part, _, parts = text.partition("/")
     if not (part.isdecimal() and parts.isdecimal() and 1 <= int(part) <= int(parts)):
         raise argparse.ArgumentTypeError(f"expected a share such as 2/3, got {text!r:.64}")
@@ -110,7 +105,7 @@ def next_type(types: Sequence[str], done: Iterable[Chunk], examples: int) -> str
 
 
 def run(name: str, seed: int, examples: int) -> Chunk | None:
-    """One chunk of a type in a process of its own; None when a test failed, which is then told."""
+    """Runs one chunk of a type in a subprocess. If a test fails, reports it and returns None."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     environment = os.environ | {"TESTS_HYPOTHESIS_PROFILE": "deep", "TESTS_DEEP_EXAMPLES": str(examples)}
     command = [sys.executable, "-m", "tests.deep.chunk", name, str(seed)]

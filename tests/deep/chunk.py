@@ -1,4 +1,4 @@
-"""`python -m tests.deep.chunk TYPE SEED`: the laws and the histories of one type, with the draws of a seed."""
+"""`python -m tests.deep.chunk TYPE SEED`: runs the law and history tests of one CRDT type with one seed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.deep.__main__ import TESTS
 
 
 class OneType:
-    """Leaves out all tests but those about one type."""
+    """Pytest plugin that selects the tests of one CRDT type."""
 
     def __init__(self, name: str) -> None:
         self._name = name

@@ -89,7 +89,7 @@ class Goods:
 class Cart:
     @action
     def put(self, ctx: Context[Goods], item: str) -> Goods:
-        """Gives the state, with the process id of the node that runs the actor."""
+        """Returns the state and the process id of the node that runs the actor."""
         ctx.state.items.append(item)
         ctx.state.node = os.getppid()
         return ctx.state
@@ -131,7 +131,7 @@ class Room:
 
     @action
     def people(self, ctx: Context[ORSet[str]], name: str) -> list[str]:
-        """Who is there beside the one who asks."""
+        """Returns the people who are present, other than the caller."""
         return sorted(other for other in ctx.state if other != name)
 
 

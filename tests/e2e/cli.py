@@ -23,12 +23,12 @@ class Ran:
     err: str
 
     def json(self) -> Any:
-        """What it printed, as JSON."""
+        """Parses the standard output as JSON."""
         assert self.code == 0, self.err
         return json.loads(self.out)
 
     def error(self) -> Any:
-        """What it said of its failure with `--format json`: the last line of standard error."""
+        """Parses the error that `--format json` prints as the last line of standard error."""
         assert self.code != 0, self.out
         return json.loads(self.err.splitlines()[-1])
 
@@ -68,7 +68,7 @@ def _environment(endpoint: str) -> dict[str, str]:
 
 
 async def ended(process: asyncio.subprocess.Process, *, timeout_s: float = 30.0) -> int | None:
-    """The exit code of a program that was asked to end; one that does not fails the test with where it stands."""
+    """Returns the exit code of a program that was asked to stop. If it hangs, fails the test with its stack trace."""
     try:
         await asyncio.wait_for(process.communicate(), timeout_s)
     except TimeoutError:
@@ -79,7 +79,7 @@ async def ended(process: asyncio.subprocess.Process, *, timeout_s: float = 30.0)
 
 
 async def eventually(check: Any, *, timeout_s: float = 40.0) -> Any:
-    """Repeats an async check until it returns something true; its last answer when the time is over."""
+    """Repeats an async check until its result is truthy. On timeout, returns the last result."""
     loop = asyncio.get_running_loop()
     give_up_s = loop.time() + timeout_s
     while True:

@@ -23,12 +23,12 @@ ACTORS = "tests.e2e.actors:system"
 # Far above what a loaded machine needs for any test here; a test that hangs must not hang the suite.
 TEST_TIMEOUT_S = 180.0
 
-# A shell that runs the tests in the background has them ignore Ctrl-C, and the programs that they start inherit that.
+# A shell makes background jobs ignore SIGINT, and the programs that the tests start would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 class Nodes:
-    """Starts nodes of one cluster; ends them all afterwards."""
+    """Starts nodes of one cluster, and stops them all after the test."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -37,7 +37,7 @@ class Nodes:
         print(f"logs in {folder}")
 
     async def start(self, name: str, *arguments: str, join: LocalNode | None = None, actors: bool = False) -> LocalNode:
-        """One node; static discovery unless the arguments say otherwise."""
+        """Starts a node, with static discovery unless the arguments override it."""
         found: tuple[str, ...] = ("--discovery", "none")
         if join:
             found = ("--join", join.gossip, "--discovery", "static")
@@ -50,7 +50,7 @@ class Nodes:
         return node
 
     async def kill(self) -> None:
-        """Ends all of them, whatever state they are in."""
+        """Kills all nodes, whatever state they are in."""
         await asyncio.gather(*(node.kill() for node in self.started))
 
 
@@ -68,7 +68,7 @@ class Trio:
 
 
 async def linked(nodes: list[LocalNode]) -> bool:
-    """Whether each of these is linked to all others."""
+    """Returns whether each of these nodes is linked to all the others."""
     for node in nodes:
         found = await status(node)
         if sum(peer.is_linked for peer in found.peers) < len(nodes) - 1:
@@ -77,7 +77,7 @@ async def linked(nodes: list[LocalNode]) -> bool:
 
 
 async def hosted(nodes: list[LocalNode]) -> bool:
-    """Whether each of these has its host."""
+    """Returns whether each of these nodes has a connected host."""
     return all([(await status(node)).hosts for node in nodes])
 
 
@@ -101,7 +101,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[Nodes]:
 
 @pytest.fixture(scope="module")
 async def trio(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Trio]:
-    """Three nodes that the tests of a module share; none of them ends one."""
+    """Three nodes shared by the tests of a module. Tests must not stop them."""
     made = Nodes(tmp_path_factory.mktemp("trio"))
     try:
         yield await start_trio(made)
@@ -110,7 +110,7 @@ async def trio(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Trio]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks the tests of this folder, and bounds them in time."""
+    """Marks the tests in this folder and gives them a timeout."""
     for item in items:
         if Path(__file__).parent not in item.path.parents or not isinstance(item, pytest.Function):
             continue

@@ -1,7 +1,7 @@
-"""The models of the compatibility kit's entities, written with the Python SDK: events, values and replicated types.
+"""The compatibility kit's entity models (event-sourced, value and replicated), written with the Python SDK.
 
-A request lists steps: to emit, update, delete, forward or fail, and effects. Forwards and effects go to `two`, which
-answers nothing and remembers whom it served.
+A request lists steps (emit, update, delete, forward or fail) and effects. Forwards and effects go to `two`, which
+returns nothing and records its calls.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Appended:
 class Entity:
     @action
     def process(self, ctx: Context[Persisted], steps: Steps) -> Any:
-        """Does what is listed, and answers with the value behind it, or has another actor answer."""
+        """Runs the listed steps, and returns the resulting value or forwards the call to another actor."""
         forwarded = None
         for kind, text in steps:
             if kind == "emit":
@@ -71,14 +71,14 @@ class Two:
 
     @action
     def served_since(self, ctx: Context) -> list[str]:
-        """Whom it served since it was asked last."""
+        """Returns the calls that it served since this action was last called."""
         served, self.served = self.served, []
         return served
 
 
 @dataclass
 class Heard:
-    """What a subscriber was told, as `entity: text`."""
+    """The messages that a subscriber received, as `entity: text`."""
 
     texts: list[str] = field(default_factory=list)
 
@@ -108,7 +108,7 @@ TYPES = ("GCounter", "PNCounter", "GSet", "ORSet", "LWWRegister", "EWFlag", "ORM
 class Replicated:
     @action
     def process(self, ctx: Context[Any], steps: list[list[Any]]) -> Any:
-        """Calls methods of the state; in a map those of the counter under a key."""
+        """Calls methods on the state or, for a map, on the counter under a key."""
         forwarded = None
         for name, *arguments in steps:
             if name == "count":

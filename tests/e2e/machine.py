@@ -1,4 +1,4 @@
-"""A folder and variables that make this machine look like one of its own: what documentation shows can run on it."""
+"""A simulated machine, made of a folder and environment variables, on which the manual's commands can run."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Machine:
 
     @classmethod
     def make(cls, folder: Path, *, cluster: str) -> Machine:
-        """A machine whose node is called as the folder is, with free ports."""
+        """Creates a machine with free ports. Its node is named after the folder."""
         folder.mkdir()
         ports = dict(zip(("GOSSIP", "LINK", "GRPC", "HTTP", "JOIN"), free_ports(5), strict=True))
         environment = {
@@ -38,14 +38,14 @@ class Machine:
         return cls(folder, environment)
 
     async def run(self, line: str) -> str:
-        """One command line that must succeed; its output."""
+        """Runs a command line that must succeed, and returns its output."""
         process = await self.start(line)
         out, _ = await asyncio.wait_for(process.communicate(), 60)
         assert 0 == process.returncode, f"{line}\n{(self.folder / 'log').read_text()}"
         return out.decode()
 
     async def start(self, line: str) -> asyncio.subprocess.Process:
-        """One command line, running; what it says on standard error goes to the file `log`."""
+        """Starts a command line in the background. Its standard error goes to the file `log`."""
         program, *arguments = shlex.split(line)
         with (self.folder / "log").open("ab") as log:
             return await asyncio.create_subprocess_exec(

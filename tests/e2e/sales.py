@@ -1,4 +1,4 @@
-"""Carts with a history, and an actor that follows all of them."""
+"""Carts with an event history, and a projection of all carts."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Cart:
 
 @dataclass
 class Sold:
-    """What was sold, by cart, and the process id of the node that counts."""
+    """The sales per cart, and the process id of the node that runs the projection."""
 
     items: dict[str, list[str]] = field(default_factory=dict)
     node: int = 0

@@ -1,4 +1,4 @@
-"""What Spawn's operator sets for the container of its proxy, for an ActorHost `shop` that says nothing but its image.
+"""The proxy container's settings that Spawn's operator generates for an ActorHost `shop` that sets only its image.
 
 Source: eigr/spawn 2.0.0-RC9, `spawn_operator`: `sidecar_configmap.ex`, `actor_system_secret.ex`, `deployment.ex`.
 """

@@ -1,4 +1,4 @@
-"""Actors whose actions answer with streams; their contract is `test_contract_streams.PROTO`."""
+"""Actors with streaming actions. Their contract is `test_contract_streams.PROTO`."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Clock:
 
     @action
     async def Wait(self, ctx: Context, path: StringValue) -> AsyncIterator[int]:  # noqa: N802
-        """Answers once, and again when there is a file; leaves another one when it is closed."""
+        """Yields once, and again when a file appears. Writes another file when the stream is closed."""
         try:
             yield 1
             while not Path(path.value).exists():  # noqa: ASYNC110 - another process makes it
@@ -56,7 +56,7 @@ class Clock:
 
     @action
     async def Fill(self, ctx: Context, path: StringValue) -> AsyncIterator[BytesValue]:  # noqa: N802
-        """Answers without end; leaves a file with the number of its answers when it is closed."""
+        """Yields endlessly. When the stream is closed, writes the number of responses to a file."""
         count = 0
         try:
             while True:
@@ -70,7 +70,7 @@ class Clock:
 class Desk:
     @action
     async def Sum(self, ctx: Context, numbers: AsyncIterator[Int32Value]) -> int:  # noqa: N802
-        """Adds each number when it comes, but none below zero."""
+        """Adds each number as it arrives, and rejects negative numbers."""
         async for number in numbers:
             ctx.state.increment(abs(number.value))
             if number.value < 0:

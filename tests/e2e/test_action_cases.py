@@ -1,6 +1,6 @@
 """The compatibility kit's Action cases, as a client sees them through a node.
 
-By gRPC a stream ends with its first failure, so what would come behind one is not asked for.
+A gRPC stream ends at its first failure, so the cases do not check anything after a failure.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def request(*groups: list[Step]) -> Request:
 
 
 class Kit:
-    """Calls the model, and asks whom `ActionTwo` has served."""
+    """Calls the model's actors, and reads which calls `ActionTwo` has served."""
 
     def __init__(self, channel: Any, client: Client) -> None:
         self._client = client

@@ -61,7 +61,7 @@ class Order:
     @action
     async def place_at_the_second_try(self, ctx: Context[dict[str, int]], item: str) -> int | None:
         left = await ctx.actor(Stock, item).take(1)
-        await ctx.actor(Price, "price").of(item)  # which has no state, and so keeps no ids
+        await ctx.actor(Price, "price").of(item)  # Price is stateless, so it stores no operation ids
         Order.tries += 1
         if Order.tries == 1:
             raise ValueError("the power is gone")

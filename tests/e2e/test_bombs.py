@@ -16,7 +16,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted
 from tests.e2e.watch import status
 
-# What a node may grow by while it refuses: the largest message twice, and what the allocator keeps.
+# Allowed memory growth while a node rejects a message: two copies of the largest message, plus allocator overhead.
 GROWTH_BYTES_MAX = 5 * MESSAGE_SIZE_BYTES_MAX
 
 
@@ -54,7 +54,7 @@ async def test_an_any_nested_ten_thousand_deep_is_carried_unread(nodes: Nodes) -
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         response = await actors_pb2_grpc.ActorsStub(channel).Invoke(request)
 
-    # The actor expects a text: its host says so, and everybody lives.
+    # The actor expects text. Its host reports the error, and no process crashes.
     assert protocol_pb2.OK != response.status.status or response.value.value
     after = await status(node)
     assert ("ready", 1) == (after.state, after.hosts)

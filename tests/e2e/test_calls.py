@@ -27,7 +27,7 @@ NOT_APPLIED = "not_applied"
 SERVICES = {"crdtmesh.v1.Actors", "crdtmesh.v1.ActorHost", "crdtmesh.v1.State", "crdtmesh.v1.Cluster"}
 
 
-# --- what goes wrong says what, and the nearest known name
+# --- errors name the cause and the closest known name
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ async def test_no_node_at_the_address_is_said_before_the_deadline(trio: Trio) ->
     assert ("not_connected", NOT_APPLIED) == (ran.error()["code"], ran.error()["outcome"])
 
 
-# --- what goes right
+# --- successful calls
 
 
 async def test_a_negative_number_is_an_argument_not_an_option(trio: Trio) -> None:

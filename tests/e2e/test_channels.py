@@ -1,4 +1,4 @@
-"""Clients that listen to channels, and actors that are stopped, across real nodes."""
+"""Clients that subscribe to topics, and stopping actors, across real nodes."""
 
 from __future__ import annotations
 

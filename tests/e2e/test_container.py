@@ -1,6 +1,6 @@
-"""What the container image runs, as process 1 of a namespace, with the settings of its Containerfile.
+"""Runs the container image's command as PID 1 of a namespace, with the settings from the Containerfile.
 
-`python -m tests.image` does the same with the image itself, where podman is.
+`python -m tests.image` tests the real image if podman is installed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ ROOT: Final = Path(__file__).parents[2]
 CONTAINERFILE: Final = (ROOT / "deploy" / "Containerfile").read_text().replace("\\\n", "")
 
 IS_ROOT: Final = os.geteuid() == 0
-# A host of its own with one address, as a pod has.
+# A separate network namespace with one address, like a pod's.
 OWN_NETWORK: Final = (
     "ip link set lo up && ip link add eth0 type veth peer name wire && ip address add {} dev eth0"
     " && ip link set wire up && ip link set eth0 up"
@@ -41,14 +41,14 @@ IPV4, IPV6 = "10.9.0.2/24", "fd09::2/64 nodad"
 
 
 def instruction(name: str) -> list[str]:
-    """The words of ENTRYPOINT or CMD, with the start script as it lies here."""
+    """Returns the arguments of ENTRYPOINT or CMD, with the start script's path in this checkout."""
     (words,) = re.findall(rf"^{name} (\[.*\])$", CONTAINERFILE, re.MULTILINE)
     start = str(ROOT / "deploy" / "container" / "start")
     return [start if word == "crdtmesh-start" else word for word in json.loads(words)]
 
 
 def settings(target: str) -> dict[str, str]:
-    """What the image of a target sets for the node."""
+    """Returns the node settings of a Containerfile target."""
     found: dict[str, dict[str, str]] = {}
     stage = ""
     for line in CONTAINERFILE.splitlines():
@@ -61,19 +61,19 @@ def settings(target: str) -> dict[str, str]:
 
 
 class Container:
-    """A process table of its own, whose process 1 is that of the image.
+    """A PID namespace whose first process is the image's entry point.
 
     Args:
-        volume: in the place of `/data`.
-        command: in place of CMD.
-        variables: beside those of the image.
-        target: of the Containerfile.
-        address: in a network of its own; empty for that of this machine.
+        volume: replaces `/data`.
+        command: replaces CMD.
+        variables: added to the image's variables.
+        target: the Containerfile target.
+        address: its address in a new network namespace, or empty to share this machine's network.
 
     Attributes:
-        environment: all of it.
-        log: what it says on standard error.
-        outer: the process that ends with the container.
+        environment: the complete environment.
+        log: its standard error.
+        outer: the process that exits when the container ends.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Container:
             )
 
     def ready(self) -> tuple[Any, list[str]]:
-        """Waits for the node; what it says then, and the lines before it."""
+        """Waits until the node is ready, and returns its ready message and the lines before it."""
         assert self.outer.stdout is not None
         printed = [self.outer.stdout.readline()]
         while printed[-1] and not printed[-1].startswith('{"event": "ready"'):
@@ -114,12 +114,12 @@ class Container:
 
     @property
     def process_1(self) -> int:
-        """As seen from outside."""
+        """The container's PID 1, as seen from outside the namespace."""
         (found,) = children_of(self.outer.pid)
         return found
 
     def run(self, *command: str, cwd: Path | None = None) -> str:
-        """What a command prints in there, which has to succeed."""
+        """Runs a command in the container and returns its output. The command must succeed."""
         enter = ["nsenter", "--target", str(self.process_1), *self._enter, *command]
         done = subprocess.run(
             enter, env=self.environment, cwd=cwd or self._volume, stdout=subprocess.PIPE, text=True, check=True
@@ -129,7 +129,7 @@ class Container:
 
 @contextmanager
 def container(volume: Path, *command: str, **options: Any) -> Iterator[Container]:
-    """A container for the length of a block."""
+    """Runs a container for the duration of a `with` block."""
     made = Container(volume, command, **options)
     try:
         yield made
@@ -142,7 +142,7 @@ def children_of(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-# Beside other nodes of this machine.
+# Settings that let the node run next to other nodes on this machine.
 BESIDE: Final = {
     "CRDTMESH_BIND": "127.0.0.1",
     "CRDTMESH_DISCOVERY": "none",
@@ -153,7 +153,7 @@ UP: Final = ("up", "--format", "json")
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    """A short one: a volume has sockets, and the path of a socket has 107 bytes at most."""
+    """A folder with a short path, because a volume contains sockets and a socket path has at most 107 bytes."""
     with tempfile.TemporaryDirectory() as path:
         yield Path(path)
 
@@ -172,7 +172,7 @@ def test_a_container_makes_its_identity_once_and_is_a_right_process_1(folder: Pa
         process_1 = first.process_1
         if IS_ROOT:
             first.run("sh", "-c", "(true &)")
-            while len(children_of(process_1)) > 1:  # ends when it was reaped
+            while len(children_of(process_1)) > 1:  # until the child is reaped
                 time.sleep(0.05)
         os.kill(process_1, signal.SIGTERM)
         assert 0 == first.outer.wait()
@@ -216,14 +216,14 @@ def test_a_container_is_reached_at_the_address_that_it_has(folder: Path, address
 
 
 def test_spawns_operator_can_start_it_in_place_of_its_proxy(folder: Path) -> None:
-    shared = folder / "shared"  # by the containers of a pod
+    shared = folder / "shared"  # shared by the containers of a pod
     shared.mkdir()
     # This pod has no database; tests/stores has the variables that select one.
     given = {**VARIABLES, "PROXY_DATABASE_TYPE": "native", "PROXY_GRPC_INCLUDE_PROTOS_PATH": str(shared / "protos")}
     with container(folder / "data", *UP, variables=given, target="spawn", address=IPV4) as pod:
         ready, _ = pod.ready()
         assert "[::]:9001" == ready["http"]
-        # The suite is the application, and its callers: each released SDK's way to call an actor.
+        # The conformance suite acts as the application and as its callers, in the dialect of each released SDK.
         suite = ["python", "-m", "tests.conformance", "--address", "127.0.0.1:9001", "--only", "a call with this SDK"]
         assert "6 of 6 cases passed\n" == pod.run(*suite, cwd=ROOT)
 

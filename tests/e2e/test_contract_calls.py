@@ -1,4 +1,4 @@
-"""What passes beside the messages of a contract, by every way to call it: headers, trailers, statuses. Their size."""
+"""Headers, trailers and statuses of contract calls, and their size limits, over every protocol."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def test_grpc_has_them_as_metadata(node: LocalNode) -> None:
 async def test_grpc_takes_a_long_key_every_time(node: LocalNode) -> None:
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         unary = method(channel, "unary_unary", "UnaryCall", "SimpleResponse")
-        for _ in range(12):  # of this size gRPC's own limits refuse every third call
+        for _ in range(12):  # at this size, gRPC's own limit rejects every third call
             await unary(messages["SimpleRequest"](), metadata=(("x-key", "k" * 11_000),))
 
 
@@ -141,7 +141,7 @@ async def test_messages_above_a_limit_are_refused_and_cost_no_other_call(node: L
         await waiting.read()
 
         assert await unary(messages["SimpleRequest"](payload={"body": bytes(REQUEST_MAX)}))
-        # What the node takes and no message to its host carries; and what gRPC refuses.
+        # Two cases: the node accepts the request but cannot pass it to its host, or gRPC itself rejects it.
         invalid, exhausted = grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED
         for size, status in ((16 * MIB - 32, invalid), (17 * MIB, exhausted)):
             with pytest.raises(grpc.aio.AioRpcError) as raised:

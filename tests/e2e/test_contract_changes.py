@@ -1,4 +1,4 @@
-"""A contract follows its files while the node runs; files that can't be used leave what was served."""
+"""A running node reloads a contract when its files change, and keeps the old contract if the new files are invalid."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_a_changed_contract_is_served_and_an_invalid_one_is_not(nodes: Nod
 
 
 async def served(node: LocalNode) -> dict[str, bool]:
-    """Which methods there are, by gRPC and by HTTP alike."""
+    """Returns the methods that are served, which must be the same over gRPC and HTTP."""
     found = {}
     async with grpc.aio.insecure_channel(node.grpc) as channel, ClientSession(f"http://{node.http}") as session:
         for name in ("Add", "Sleep"):

@@ -71,7 +71,7 @@ def numbers(*values: int) -> list[Int32Value]:
 async def test_a_generator_answers_with_a_stream_and_each_step_is_kept(node: LocalNode) -> None:
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         count = method(channel, "unary_stream", "Counter/Count")
-        # More than are asked for ahead.
+        # More messages than the node prefetches.
         for start in range(0, 120, 12):
             assert list(range(start + 1, start + 13)) == [answer async for answer in count(Int32Value(value=12))]
 
@@ -82,7 +82,7 @@ async def test_a_generator_answers_with_a_stream_and_each_step_is_kept(node: Loc
         trailers = dict(raised.value.trailing_metadata() or ())
         assert ("handler_error", "unknown") == (trailers["crdtmesh-error"], trailers["crdtmesh-outcome"])
 
-        # What the failed step changed is undone, and what those before it did stays.
+        # The failed step is rolled back, and the earlier steps are kept.
         add = method(channel, "stream_unary", "Counter/Add")
         assert 125 == await add(iter(numbers(1, 2)))
         with pytest.raises(grpc.aio.AioRpcError, match="a message expected"):
@@ -103,7 +103,7 @@ async def test_a_reader_that_goes_away_or_is_late_closes_the_generator(node: Loc
         wait = method(channel, "unary_stream", "Clock/Wait")
         first = wait(StringValue(value=str(gone)))
         assert 1 == await first.read()
-        # Another stream of this actor goes on beside the one that waits.
+        # Another stream of the same actor makes progress while the first stream waits.
         assert [1, 2] == [answer async for answer in wait(StringValue(value=str(ready)))]
         assert not _closed(gone).exists()
         first.cancel()
@@ -116,7 +116,7 @@ async def test_a_reader_that_goes_away_or_is_late_closes_the_generator(node: Loc
 
 
 async def test_streams_that_never_end_are_made_no_faster_than_they_are_read(node: LocalNode, tmp_path: Path) -> None:
-    # Else gRPC takes in more ahead of its reader the faster the machine is, up to any number of messages.
+    # Otherwise gRPC grows its receive window with the machine's speed, and buffers any number of messages.
     window = ("grpc.http2.bdp_probe", 0)
     async with grpc.aio.insecure_channel(node.grpc, options=[window]) as channel:
         fill = channel.unary_stream(
@@ -132,7 +132,7 @@ async def test_streams_that_never_end_are_made_no_faster_than_they_are_read(node
         assert await eventually(lambda: _is_there(counts[-1]))
         for path in counts:
             assert await eventually(lambda path=path: _is_there(path))
-            # What is made ahead, and what fits into the client's window of 64 KiB.
+            # Only the prefetched responses and those that fit into the client's 64 KiB window were produced.
             assert int(path.read_text()) < 10
 
 
@@ -146,7 +146,7 @@ async def test_a_handler_that_reads_its_requests_keeps_what_it_did_before_it_fai
         assert grpc.StatusCode.OUT_OF_RANGE is raised.value.code()
         assert "unknown" == dict(raised.value.trailing_metadata() or ())["crdtmesh-outcome"]
 
-        # One that waits for a request holds nobody up, and ends with its caller's deadline.
+        # A stream that waits for a request blocks no other call, and ends at its caller's deadline.
         silent = add(timeout=2)
         await silent.write(numbers(1)[0])
         assert await eventually(lambda: _is_sum(add, 10))
@@ -162,7 +162,7 @@ async def _is_sum(add: Any, expected: int) -> bool:
 
 async def test_http_has_a_stream_as_lines_or_events(node: LocalNode, tmp_path: Path) -> None:
     async with ClientSession(f"http://{node.http}") as session:
-        # The node's own server and aiohttp's, which has what is unusual, each write streams.
+        # Test both the node's own server and aiohttp, which handles unusual requests, because each writes streams.
         for number, method in enumerate((session.get, _unusual(session))):
             start = 26 * number
             async with method("/count/12") as answer:
@@ -185,7 +185,7 @@ async def test_http_has_a_stream_as_lines_or_events(node: LocalNode, tmp_path: P
         assert await eventually(lambda: _is_there(_closed(gone)))
         async with session.post("/wait", json=str(tmp_path / "late"), headers={"Grpc-Timeout": "1S"}) as answer:
             told = b""
-            with contextlib.suppress(ClientError):  # the end is missing behind the first answer
+            with contextlib.suppress(ClientError):  # the stream breaks off after the first response
                 async for line in answer.content:
                     told = line
             assert b'"code": 4' in told

@@ -1,4 +1,4 @@
-"""Actors behind a real node, called by the user's own `.proto` files as Spawn's tutorials do."""
+"""Actors on a real node, called through the user's own `.proto` services as in Spawn's tutorials."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ async def test_methods_of_users_files_call_their_actors(nodes: Nodes, tmp_path: 
         status, error = await ask(get("/v1/hello/Ann", host="elsewhere.example"))
         assert (403, 7) == (status, error["code"])
         assert 2 == len(called)
-        # Node's server and aiohttp's each read requests of their own.
+        # The node's own server and aiohttp each have their own request parser.
         for verb in ("GET", "DELETE"):
             line = f"{verb} /v1/hello/A%2Fnn HTTP/1.1\r\nHost: localhost\r\n\r\n"
             assert (200, {"name": "A/nn"}) == await ask(line.encode())
@@ -141,7 +141,7 @@ async def _echo(request: Request) -> Answer:
 
 @pytest.fixture
 async def greeter(nodes: Nodes, tmp_path: Path) -> AsyncIterator[LocalNode]:
-    """A node with the contract, and a user function that answers with what it was sent."""
+    """A node with the contract, and a user function that echoes its input."""
     protos = tmp_path / "protos"
     protos.mkdir()
     (protos / "greeter.proto").write_text(PROTO, encoding="utf-8")

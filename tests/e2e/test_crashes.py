@@ -1,4 +1,4 @@
-"""Nodes and hosts that vanish, stall and come back: nothing acknowledged is lost, nothing is said that isn't known."""
+"""Nodes and hosts crash, stall and restart. No acknowledged write is lost, and uncertain outcomes are `unknown`."""
 
 import asyncio
 import json
@@ -153,7 +153,7 @@ async def _all_alive(trio: Trio) -> bool:
 
 
 async def _add_until_cut(node: LocalNode) -> list[str]:
-    """Adds items one after the other until the node is gone; gives those that it acknowledged."""
+    """Adds items sequentially until the node is gone, and returns the acknowledged items."""
     acknowledged: list[str] = []
     async with Client(node.grpc, timeout=3.0) as client:
         while True:
@@ -166,7 +166,7 @@ async def _add_until_cut(node: LocalNode) -> list[str]:
 
 
 async def _answers(client: Client) -> bool:
-    """Whether a call gets through; until it does, it is refused and not lost."""
+    """Returns whether a call succeeds. Until then, calls must be rejected rather than lost."""
     try:
         await client.invoke("test", "echo", "echo", "x", timeout=2)
     except CallError as error:

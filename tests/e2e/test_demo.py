@@ -1,4 +1,4 @@
-"""The demo keeps its promises, and says so in one line."""
+"""The demo passes its own checks and reports that in one line."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Nodes whose data goes with them, as containers have it: who stops leaves the voter lists."""
+"""A node with ephemeral storage, such as a container, leaves the voter lists when it stops."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def memory() -> Iterator[Path]:
 
 
 async def voters(node: LocalNode) -> list[str]:
-    """Who counts in majorities of the mesh itself."""
+    """Returns the voters of the mesh itself."""
     return [name for system in (await status(node)).systems if system.system == "_mesh" for name in system.voters]
 
 

@@ -1,6 +1,6 @@
-"""A disk that is full: the node says so, acknowledges nothing more, and has lost nothing when there is room again.
+"""With a full disk, a node reports the error, stops acknowledging writes, and loses nothing.
 
-Likewise one that is read-only: what it holds can be saved.
+The data on a read-only disk can still be backed up.
 """
 
 import asyncio
@@ -76,7 +76,7 @@ async def test_a_full_disk_makes_the_node_read_only_and_loses_nothing(nodes: Nod
         assert {StorageFailed} == {type(error) for error in failed}
         found = await client.status()
         assert "still here" == await client.invoke("test", "echo", "echo", "still here")
-        # What memory holds may be more than the disk does, so it is not shown either.
+        # Reads fail too, because memory may hold writes that never reached the disk.
         with pytest.raises(StorageFailed):
             await client.state.get("test", min(acknowledged))
     assert acknowledged
@@ -121,7 +121,7 @@ async def test_others_take_over_the_actors_of_a_node_whose_disk_is_full(nodes: N
             try:
                 return full.pid not in await owners()
             except CallError:
-                return False  # not everybody has heard of it yet
+                return False  # not all nodes know about it yet
 
         assert await eventually(are_taken_over)
 
@@ -130,7 +130,7 @@ async def test_a_stop_tells_when_the_disk_refuses_what_did_not_wait_for_it(nodes
     where = ("--data-dir", str(small_disk / "a"), "--socket", str(nodes.folder / "s"))
     node = await nodes.start("a", *where, "--durability", "later=none")
     async with Client(node.grpc) as client:
-        for key in ("now", "later"):  # after the first one the node has nothing of its own to write any more
+        for key in ("now", "later"):  # after the first key, the node has no internal writes left
             await client.state.update("test", key, "LWWRegister", Operation("set", (CHUNK,)))
     _fill(small_disk)
 

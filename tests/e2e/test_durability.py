@@ -1,4 +1,4 @@
-"""What waits for the disk on a real node, and what does not."""
+"""Which writes of a real node wait for the disk."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ async def test_a_plain_stop_keeps_everything_and_a_crash_what_did_wait(
 ) -> None:
     a = await nodes.start("a", *MODES)
     async with Client(a.grpc) as client:
-        # The one that waits comes first: what is written later goes with whatever is written next.
+        # The synchronous write comes first, because it would also flush any deferred write before it.
         await client.state.update("test", "sync", "PNCounter", Operation("increment", (5,)))
         for key in ("later", "soon"):
             await client.state.update("test", key, "PNCounter", Operation("increment", (5,)))

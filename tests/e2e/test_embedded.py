@@ -1,4 +1,4 @@
-"""A node beside a process: found or started, shared by all workers, on the same data as `crdtmesh up`."""
+"""The embedded node: a process finds or starts it, all workers share it, and it uses the data of `crdtmesh up`."""
 
 from __future__ import annotations
 
@@ -74,16 +74,16 @@ async def data(tmp_path: Path) -> AsyncIterator[Path]:
 
 
 def _is_running(pid: int) -> bool:
-    """Whether a thread of a process is left: its files are closed when the last one has ended, and not before."""
+    """Returns whether any thread of a process remains. Its files stay open until the last thread ends."""
     try:
         states = [path.read_text().rpartition(")")[2].split()[0] for path in Path(f"/proc/{pid}/task").glob("*/stat")]
-    except OSError:  # a thread has ended meanwhile, or the last one
+    except OSError:  # a thread or the whole process has just ended
         return Path(f"/proc/{pid}").exists()
     return any(state not in {"Z", "X"} for state in states)
 
 
 def pid_of(data: Path) -> int | None:
-    """The process of the embedded node; None when there is none."""
+    """Returns the embedded node's process id, or None if it is not running."""
     with socket.socket(socket.AF_UNIX) as connection:
         if connection.connect_ex(os.fspath(users_socket_of(data))):
             return None
@@ -169,7 +169,7 @@ async def test_who_does_not_wait_for_the_node_is_no_user_of_it(data: Path) -> No
             async with asyncio.timeout(0.01):
                 await embedded.__aenter__()
 
-    await asyncio.to_thread(asyncio.run, give_up())  # a loop that ends waits for the thread that looks for the node
+    await asyncio.to_thread(asyncio.run, give_up())  # a closing loop waits for the thread that looks for the node
     assert embedded._attachment._connection is None
 
 
@@ -178,9 +178,9 @@ async def test_it_is_the_node_of_the_command_line_and_its_data(data: Path, tmp_p
     await node.start()
     async with crdtmesh.embedded("home", data_dir=data) as mesh:
         await mesh.state.update("home", "visits", "PNCounter", Operation("increment", (5,)))
-        assert pid_of(data) is None  # it is used as it is, without another one
+        assert pid_of(data) is None  # the running node is used, and no embedded node is started
         await node.stop()
-        entry = await mesh.state.get("home", "visits")  # of the node that has taken its place
+        entry = await mesh.state.get("home", "visits")  # read from the replacement node
         assert entry is not None
         assert 5 == entry.value
 
@@ -201,7 +201,7 @@ async def test_up_says_whose_node_it_waits_for_and_goes_on_with_its_data(data: P
         worker.kill()
         await worker.communicate()
         assert pid is not None
-        os.kill(pid, signal.SIGTERM)  # it would wait for ten seconds
+        os.kill(pid, signal.SIGTERM)  # otherwise it would wait for ten seconds
         await starting
         async with Client(node.grpc) as client:
             assert 1 == await client.counter("home", "visits").get()
@@ -229,7 +229,7 @@ async def test_a_node_with_other_settings_is_refused_by_what_differs(data: Path)
 
 async def test_a_worker_that_dies_while_it_starts_the_node_leaves_it_to_the_others(data: Path) -> None:
     worker = await started_worker(data)
-    # The node's process has begun then, and is not ready for a while.
+    # At this point the node's process has started but is not ready yet.
     await eventually(lambda: asyncio.sleep(0, (data / "run" / "node.log").exists()))
     worker.kill()
     await worker.communicate()

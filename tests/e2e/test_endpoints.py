@@ -1,6 +1,6 @@
 """Endpoints beyond loopback: TLS, tokens, certificates, roles and policies, with real nodes.
 
-The address that stands for beyond is one of this machine's own: 0.0.0.0 reaches loopback, and counts as exposed.
+The tests bind to 0.0.0.0, which is reachable over loopback but counts as an exposed address.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.e2e.watch import status
 
 
 class Guarded:
-    """One node with TLS on its endpoints, and clients with what they show."""
+    """A node with TLS on its endpoints, and clients with various credentials."""
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
@@ -49,7 +49,7 @@ class Guarded:
         return f"tls:127.0.0.1:{self.node.grpc.rpartition(':')[2]}"
 
     async def client(self, *arguments: str, token: str = "", certificate: Path | None = None) -> Ran:
-        """A command of somebody who knows the authority, and shows what is given."""
+        """Runs a command that trusts the certificate authority and presents the given credentials."""
         environment = {key: value for key, value in os.environ.items() if not key.startswith("CRDTMESH_")}
         environment |= {"CRDTMESH_ENDPOINT": self.endpoint, "CRDTMESH_AUTHORITY": str(self.folder / "authority.pem")}
         if token:
@@ -69,7 +69,7 @@ class Guarded:
     async def http(
         self, path: str, *, method: str = "GET", header: str = "", token: str = "", plain: bool = False
     ) -> str:
-        """The status line of an answer."""
+        """Sends an HTTP request and returns the status line."""
         context = ssl.create_default_context(cafile=str(self.folder / "authority.pem"))
         port = int(self.node.http.rpartition(":")[2])
         reader, writer = await asyncio.open_connection(
@@ -112,7 +112,7 @@ async def test_a_token_lets_in_and_its_role_decides(guarded: Guarded) -> None:
     async def known() -> bool:
         return 0 == (await guarded.client("status", token=tokens["reader"])).code
 
-    assert await eventually(known)  # the node reads the tokens by itself
+    assert await eventually(known)  # the node reloads the tokens automatically
     for token in ("", "crdtmesh-token-1.x"):
         refused = await guarded.client("status", token=token)
         assert "forbidden" == refused.error()["code"], refused.err
@@ -126,7 +126,7 @@ async def test_a_token_lets_in_and_its_role_decides(guarded: Guarded) -> None:
     assert "HTTP/1.1 200 OK" == await guarded.http("/health/live")
     assert "HTTP/1.1 200 OK" != await guarded.http("/health/live", plain=True)
 
-    # Nothing on this machine's own socket has changed: its host connected, and status needs nothing.
+    # The local socket is unaffected: the host is connected, and `status` needs no credentials.
     local = (await crdtmesh("status", "--format", "json", endpoint=f"unix:{node.socket}")).json()
     assert 1 == local["hosts"]
     assert 1 <= local["counters"]["access.refused.unauthenticated"]
@@ -228,7 +228,7 @@ async def test_policies_limit_calls_and_are_read_again(nodes: Nodes) -> None:
     refused = (await crdtmesh(*call, endpoint=node.grpc)).error()
     assert ("forbidden", "not_applied") == (refused["code"], refused["outcome"])
     assert 1 == (await status(node)).counters["access.refused.policy"]
-    # Through Spawn's HTTP the same call is forbidden as Spawn means it.
+    # Over Spawn's HTTP API, the same call gets Spawn's form of a forbidden error.
     request = protocol_pb2.InvocationRequest(action_name="echo")
     request.system.name, request.actor.id.name = "test", "echo"
     body = request.SerializeToString()
@@ -248,6 +248,6 @@ async def test_policies_limit_calls_and_are_read_again(nodes: Nodes) -> None:
     assert await eventually(let)
     (folder / "one.policy").write_text("type: maybe\n")
     await asyncio.sleep(3)
-    assert await let()  # a policy that is none changes nothing
+    assert await let()  # an invalid policy changes nothing
     assert "identity.not_reloaded" in node.log_path.read_text()
     assert json.loads((await crdtmesh("status", "--format", "json", endpoint=node.grpc)).out)["state"] == "ready"

@@ -1,6 +1,6 @@
-"""The compatibility kit's cases for entities, as clients see them by gRPC: one row each.
+"""The compatibility kit's entity cases as gRPC clients see them, one table row per case.
 
-Left out are the parts of a case that only a proxy and its function see: which messages pass between the two.
+Checks of the messages between a proxy and its user function are omitted.
 """
 
 from __future__ import annotations
@@ -35,8 +35,9 @@ OTHERS: Final = {
 }
 """Cases without a row, and why."""
 
-# Steps are parted by blanks, calls by |. A letter is emitted or written, `-` deletes, `>a` forwards, `*a` is an effect,
-# `!a` fails, `stop` takes the actor out of memory. Behind = stands the answer, or the failure, and whom `two` served.
+# Spaces separate steps, and | separates calls. A letter is emitted or written, `-` deletes, `>a` forwards, `*a` is an
+# effect, `!a` fails, and `stop` passivates the actor. After = come the reply or failure and the calls that `two`
+# served.
 EVENT_SOURCED: Final = {
     "E3": "=",
     "E4": "A =A | =A",
@@ -77,7 +78,8 @@ VALUES: Final = {
     "V19": "*x !boom =!boom | =",
 }
 
-# A call at node a or b; what the other one does is what the kit's proxy pushes. Behind = stands what both hold then.
+# Calls at node a or b. The other node's updates replace the deltas that the kit's proxy pushes. After = comes the state
+# that both nodes must then have.
 REPLICATED: Final = {
     "C3 GCounter": "a =0",
     "C4 GCounter": "a +42 =42 | a +1 +2 +3 =48",
@@ -235,7 +237,7 @@ async def test_replicated(pair: dict[str, Client], case: str, calls: str) -> Non
 
 
 def _step(step: str, type_name: str) -> list[Any]:
-    """The method that a step calls, and its arguments."""
+    """Returns the method that a step calls, and its arguments."""
     if step in ("yes", "no"):
         return ["vote", step == "yes"]
     if step[0] in "+-":

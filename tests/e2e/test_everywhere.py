@@ -1,4 +1,4 @@
-"""One call to every node that has a host of an actor, and to one that its caller names."""
+"""Calling an actor on every node that hosts it, or on one named node."""
 
 from __future__ import annotations
 

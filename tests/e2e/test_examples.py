@@ -1,4 +1,4 @@
-"""The examples' own commands, as their docstrings show them, on a real node."""
+"""Runs the commands in the examples' docstrings on a real node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.e2e.conftest import Nodes, hosted
 
 
 async def started(nodes: Nodes, name: str) -> tuple[LocalNode, list[list[str]]]:
-    """A node that runs an example by its first command, and the commands that follow."""
+    """Starts a node with an example's first command, and provides the remaining commands."""
     lines = (importlib.import_module(f"examples.{name}").__doc__ or "").splitlines()
     commands = [shlex.split(line) for line in lines if line.startswith(("    crdtmesh ", "    python "))]
     assert ["crdtmesh", "up"] == commands[0][:2]
@@ -56,7 +56,7 @@ async def test_the_commands_of_an_example_print_what_it_promises(nodes: Nodes, n
             assert 0 == ran.code, ran.err
             return printed == ran.out.strip()
 
-        # What follows an answer (effects, messages) may come after the next command: those only read.
+        # Effects and messages may arrive after the next command starts, so read-only commands are repeated.
         is_read = command[-1] in ("sum", "read")
         assert await eventually(says, timeout_s=15.0 if is_read else 0.0), command
 
@@ -95,7 +95,7 @@ async def test_a_visitor_is_in_the_room_for_as_long_as_it_runs(nodes: Nodes) -> 
     assert await eventually(has_heard)
     assert b"said: hello\n" == hearing.result()
     visitor.send_signal(signal.SIGINT)
-    # A signal between Python's last look for one and its wait for sockets is seen when the next message comes.
+    # If a signal arrives just before Python waits on its sockets, it is only handled when the next message arrives.
     await crdtmesh(*say, endpoint=node.grpc)
     assert 0 == await ended(visitor)
 

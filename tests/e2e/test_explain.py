@@ -1,4 +1,4 @@
-"""What real nodes tell of one key."""
+"""Explaining one key on real nodes."""
 
 from __future__ import annotations
 

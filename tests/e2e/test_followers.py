@@ -1,4 +1,4 @@
-"""Who follows others gets each of their events once, in order, while nodes end and come back."""
+"""A projection receives each event exactly once and in order while nodes stop and restart."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_each_event_once(nodes: Nodes) -> None:
 
 
 async def _put(client: Client, cart: str, item: str) -> bool:
-    """Whether an item is in a cart; the same call again does it once."""
+    """Puts an item into a cart, and returns whether that succeeded. Repeating the call is safe."""
     try:
         await client.invoke("shop", cart, "put", item, parent="cart", operation_id=f"{cart}-{item}")
     except CallError:

@@ -1,4 +1,4 @@
-"""Which nodes are one mesh, as people bring it about: machines that are alone, added, invited, or emptied."""
+"""Bootstrapping a mesh from nodes that start alone, are added, are invited, or have lost their data."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def take(node: LocalNode, seat: str, person: str, *, timeout_s: float = 10
 
 
 async def warnings(node: LocalNode) -> str:
-    """What `status` warns of."""
+    """Returns the warnings of `status`."""
     return "\n".join((await status(node)).warnings)
 
 
@@ -62,7 +62,7 @@ async def test_of_two_machines_that_began_alone_the_older_one_decides_and_the_ot
 
 
 async def is_taken(node: LocalNode, seat: str, person: str) -> bool:
-    """Whether a seat is a person's, as a majority has it."""
+    """Returns whether a quorum read shows that this person holds the seat."""
     async with Client(f"unix:{node.socket}") as client:
         entry = await client.state.get("home", seat, "LWWRegister", read="majority")
     return entry is not None and entry.value == person
@@ -113,5 +113,5 @@ async def test_an_invited_machine_that_cannot_reach_the_mesh_waits_and_says_for_
 
 
 async def names(node: LocalNode, words: str) -> bool:
-    """Whether a warning of `status` has these words."""
+    """Returns whether a warning of `status` contains this text."""
     return words in await warnings(node)

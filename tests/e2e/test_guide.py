@@ -1,4 +1,4 @@
-"""The manual's code and commands run as they stand there, and print what it says."""
+"""The manual's code and commands run as written and print the documented output."""
 
 import asyncio
 import re
@@ -22,7 +22,7 @@ TESTED_ELSEWHERE = {"getting-started/installation.md", "getting-started/tutorial
 PAGES = sorted(
     name
     for name in {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - TESTED_ELSEWHERE
-    if CONSOLE.search((DOCS / name).read_text()) and not name.startswith("reference/")  # which shows excerpts
+    if CONSOLE.search((DOCS / name).read_text()) and not name.startswith("reference/")  # it shows only excerpts
 )
 
 
@@ -32,7 +32,7 @@ async def machine(tmp_path: Path, page: str) -> AsyncIterator[Machine]:
     print(f"logs in {tmp_path}")
     made = Machine.make(tmp_path / "cellar", cluster=tmp_path.name)
     for match in PYTHON.finditer((DOCS / page).read_text()):
-        # The endpoint's port is this test's.
+        # Use this test's port for the endpoint.
         text = match["text"].replace("127.0.0.1:9980", f"127.0.0.1:{made.environment['CRDTMESH_GRPC_PORT']}")
         (made.folder / match["name"]).write_text(text)
     (up,) = [line for line, _ in commands(page) if line.startswith(STARTS)] or [STARTS]
@@ -59,7 +59,7 @@ async def test_the_pages_commands_print_what_it_says(machine: Machine, page: str
 
 async def check(machine: Machine, line: str, expected: list[str]) -> None:
     """Runs a command of the manual and compares its output with the manual's."""
-    if "pytest" in line:  # the variables would be settings of the embedded nodes in those tests
+    if "pytest" in line:  # embedded nodes in those tests would read the variables as settings
         kept = {name: value for name, value in machine.environment.items() if not name.startswith("CRDTMESH_")}
         machine = Machine(machine.folder, kept)
     is_read = line.startswith(READS) or line == "crdtmesh calls"
@@ -82,7 +82,7 @@ async def check(machine: Machine, line: str, expected: list[str]) -> None:
 async def test_a_program_brings_its_own_node(tmp_path: Path) -> None:
     made = Machine.make(tmp_path / "home", cluster=tmp_path.name)
     for name in [name for name in made.environment if name.startswith("CRDTMESH_")]:
-        del made.environment[name]  # they would be settings of the node
+        del made.environment[name]  # the node would read them as settings
     (program,), ((line, expected),) = (
         PYTHON.finditer((DOCS / "getting-started/installation.md").read_text()),
         commands("getting-started/installation.md"),
@@ -94,7 +94,7 @@ async def test_a_program_brings_its_own_node(tmp_path: Path) -> None:
 
 
 def commands(page: str) -> Iterator[tuple[str, list[str]]]:
-    """Each command of a page, with the lines that it prints; `...` stands for any lines."""
+    """Extracts each command of a page with its expected output. `...` matches any lines."""
     for block in CONSOLE.finditer((DOCS / page).read_text()):
         for part in re.split(r"^\$ ", block["text"], flags=re.MULTILINE)[1:]:
             line, *expected = part.splitlines()
@@ -102,7 +102,7 @@ def commands(page: str) -> Iterator[tuple[str, list[str]]]:
 
 
 def runnable(line: str) -> str:
-    """A command of the manual, with the Python that runs this."""
+    """Adapts a command of the manual to use the current Python interpreter."""
     program, *arguments = shlex.split(line)
     return shlex.join([sys.executable, *arguments]) if program == "python" else line
 

@@ -1,4 +1,4 @@
-"""An actor's history outlives its node, without a gap and without an event told twice, and makes its state again."""
+"""An actor's history survives its node without gaps or duplicates, and replaying it restores the state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The HTTP endpoint of a real node: where it calls, who may call it, and what it outlives."""
+"""The HTTP endpoint of a real node: which user function it calls, who may call it, and which failures it survives."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ BODY = NODE.invocation(SYSTEM, "clerk", "say", PAYLOAD)
 
 
 class Function:
-    """A user function that answers with its own name, and leaves it as state, when it may."""
+    """A user function that replies with its own name and, if allowed, stores that name as the state."""
 
     def __init__(self, name: str = "first") -> None:
         self.name = name
@@ -72,7 +72,7 @@ async def status(address: str, body: bytes = BODY) -> int:
 
 
 async def said_by(address: str) -> str:
-    """Which user function answers; empty when none does."""
+    """Returns the name of the user function that replies, or an empty string if none does."""
     payload = payload_of(NODE.schema.InvocationResponse.FromString((await invoke(address)).body))
     return payload[1].decode() if isinstance(payload, tuple) else ""
 
@@ -155,7 +155,7 @@ async def test_a_web_page_of_another_site_is_kept_out(lone: LocalNode, headers: 
 
 @pytest.fixture(scope="module")
 async def lone(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalNode]:
-    """A node that nothing is registered with."""
+    """A node without registered actors."""
     made = Nodes(tmp_path_factory.mktemp("lone"))
     try:
         yield await made.start("a")
@@ -170,7 +170,7 @@ async def test_a_client_that_asks_first_is_told_to_send_its_body(lone: LocalNode
 
     assert b"HTTP/1.1 100 Continue\r\n\r\n" == await reader.readuntil(b"\r\n\r\n")
     writer.write(body)
-    assert (await reader.readline()).startswith(b"HTTP/1.1 500")  # nobody is registered
+    assert (await reader.readline()).startswith(b"HTTP/1.1 500")  # no actor is registered
     writer.close()
 
 
@@ -228,7 +228,7 @@ async def test_another_nodes_refusal_finds_a_user_function_that_is_gone(nodes: N
         async def is_taken() -> bool:
             return 200 == (await register(b.http, callback=second.where, actor=template)).status
 
-        assert await eventually(is_taken)  # as SDKs do, which try again
+        assert await eventually(is_taken)  # retry, as the SDKs do
 
 
 async def test_a_node_that_was_killed_finds_its_user_function_again(nodes: Nodes) -> None:

@@ -18,7 +18,7 @@ from tests.e2e.watch import status
 
 
 class Identities:
-    """Folders of identities of one test."""
+    """Creates the identity folders of one test."""
 
     def __init__(self, nodes: Nodes, folder: Path) -> None:
         self.nodes = nodes

@@ -1,7 +1,7 @@
-"""What pip installs from a source archive and from a git address runs outside any checkout.
+"""An installation by pip from a source archive or a git URL runs outside the checkout.
 
-The stage "wheel" of `scripts/test_all.sh` does the same with a wheel and its dependencies; here those of this
-environment are used.
+These tests use the dependencies of the current environment. The "wheel" stage of `scripts/test_all.sh` tests a wheel
+with freshly installed dependencies.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ def git_address(folder: Path) -> str:
 
 @pytest.fixture(params=[source_archive, git_address])
 def installed(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """The folder of the packages."""
+    """The folder that contains the installed packages."""
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-build-isolation", "--no-compile"]
     subprocess.run([*install, "--target", tmp_path / "packages", request.param(tmp_path)], check=True)
     return tmp_path / "packages"
 
 
 async def test_an_installed_node_serves_calls_and_pages(installed: Path, tmp_path: Path) -> None:
-    # The name of this module is found nowhere else, so an answer is one of the installed packages.
+    # This module name exists nowhere else, so a reply proves that the installed packages were used.
     (installed / "crdtmesh" / "examples" / "shops.py").rename(installed / "installed_shops.py")
     node = LocalNode(
         "home",

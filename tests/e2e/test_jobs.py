@@ -1,4 +1,4 @@
-"""Jobs: a call whose answer is kept, and that any program asks for by its id."""
+"""Jobs on real nodes: calls whose results are stored, and that any program can look up by id."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def test_a_host_has_no_more_at_once_than_the_limit(mesh: Client) -> None:
 
 
 async def phase_of(job: Any, phase: str) -> str:
-    """The phase of a job, which is about to be this one."""
+    """Waits for a job to reach the expected phase, and returns its phase."""
 
     async def is_there() -> bool:
         return bool(phase == (await job.status()).phase)

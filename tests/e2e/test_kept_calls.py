@@ -12,7 +12,7 @@ from tests.e2e.watch import value
 
 
 async def listed(node: LocalNode, phase: str) -> list[dict[str, Any]]:
-    """Rows of a phase, as a node has them."""
+    """Returns the rows that a node lists for a phase."""
     ran = await crdtmesh("calls", "--format", "json", endpoint=node.grpc)
     return [call for call in ran.json()["calls"] if call["phase"] == phase]
 

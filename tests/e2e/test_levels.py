@@ -1,4 +1,4 @@
-"""Levels with real nodes: what is acknowledged when some are gone, what times out, and what the operator can do."""
+"""Consistency levels on real nodes: acknowledgements and timeouts while nodes are down, and the operator's remedies."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def linked_to(node: LocalNode, peer: str) -> bool:
 
 
 async def all_vote(nodes: list[LocalNode]) -> bool:
-    """Whether each of these names all of them as voters of the mesh."""
+    """Returns whether each of these nodes lists all of them as voters of the mesh."""
     for node in nodes:
         systems = {system.system: system.voters for system in (await status(node)).systems}
         if len(systems.get("_mesh", ())) < len(nodes):
@@ -187,7 +187,7 @@ async def test_session_reads_its_own_writes_at_another_node(trio: Trio) -> None:
         await trio.a.kill()
         await trio.c.start()
         async with Client(trio.c.grpc) as late:
-            # Nobody on its join list is there; it remembers the others.
+            # No node on its join list is running, so it has to use the peers that it remembers.
             entry = await late.state.get("test", "stock", "PNCounter", session=session, timeout=10)
             assert entry is not None
             assert 30 == entry.value

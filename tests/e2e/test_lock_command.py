@@ -1,4 +1,4 @@
-"""`crdtmesh lock` leaves nothing of its command running, whatever becomes of it."""
+"""`crdtmesh lock` never leaves its command running, however it ends."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.e2e.conftest import Nodes
 
 
 async def test_a_killed_lock_ends_its_command(nodes: Nodes) -> None:
-    """Also what that had in the background: the output is closed when the last one has ended."""
+    """Background processes end too. The output closes only when the last of them has ended."""
     a = await nodes.start("a")
     code = "(sleep 600 &); sleep 600 & kill -9 $PPID; wait"
     assert -9 == (await crdtmesh("lock", "jobs/count", "--", "sh", "-c", code, endpoint=a.grpc)).code

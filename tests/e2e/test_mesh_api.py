@@ -29,7 +29,7 @@ HTML = "<img src=x onerror=alert(1)>"
 
 
 class Api:
-    """One node, asked by HTTP."""
+    """An HTTP client for one node."""
 
     def __init__(self, address: str, session: ClientSession) -> None:
         self.address = address
@@ -46,7 +46,7 @@ class Api:
         return await (await self.ask("GET", path)).json()
 
     async def events(self, path: str, **headers: str) -> AsyncIterator[tuple[str, Any, str]]:
-        """Name, content and id of each event."""
+        """Reads the name, content and id of each server-sent event."""
         fields: dict[str, str] = {}
         async with self.session.get(f"http://{self.address}/mesh/v1/events{path}", headers=headers) as response:
             async for line in response.content:
@@ -89,7 +89,7 @@ async def test_an_entry_may_have_any_key(api: Api, key: str) -> None:
 
     assert {"system": "keys", "key": key, "type": "ORSet", "value": [HTML]} == await api.get(path)
     assert "application/json" == (await api.ask("GET", path)).content_type
-    if key not in (".", ".."):  # a browser would take these for steps in the path
+    if key not in (".", ".."):  # a browser would resolve these as path segments
         assert key == (await api.get(f"state/keys/{quote(key, safe='')}"))["key"]
     assert key in [entry["key"] for entry in (await api.get("state/keys"))["entries"]]
     assert "a" == (await api.get(f"explain/keys?key={quote(key, safe='')}"))["writers"][0]["node"]
@@ -145,7 +145,7 @@ async def test_a_page_of_another_site_neither_reads_nor_writes(api: Api) -> None
     assert 403 == (await api.ask("POST", "state/s/k", body, Origin="http://elsewhere.example")).status
     assert 403 == (await api.ask("GET", "status", Host="elsewhere.example")).status
     assert 401 == (await api.ask("GET", "status", Forwarded="for=192.0.2.1")).status
-    # All that a form can send without asking.
+    # The content types that an HTML form can send without a CORS preflight.
     assert 415 == (await api.ask("POST", "state/s/k", **{"Content-Type": "text/plain"})).status
     assert 404 == (await api.ask("GET", "state/s/k")).status
 
@@ -183,7 +183,7 @@ async def test_the_stream_goes_on_where_it_was(api: Api) -> None:
 async def test_a_users_own_service_has_the_path_that_it_names(api: Api) -> None:
     answer = await api.ask("GET", "actors")
 
-    assert "code" in await answer.json()  # of Google's form: the call found no host
+    assert "code" in await answer.json()  # an error in Google's format, because the call found no host
 
 
 async def test_the_page_comes_with_a_policy_that_lets_only_its_own_files_run(api: Api) -> None:
@@ -235,7 +235,7 @@ async def test_whatever_is_asked_of_an_entry_that_is_not_there_is_not_found(api:
         await api.ask(
             "POST", "state/twice/list", {"type": kind, "operations": [{"name": "add", "arguments": [element]}]}
         )
-    assert 400 == (await api.ask("GET", "explain/twice/list")).status  # which of the two?
+    assert 400 == (await api.ask("GET", "explain/twice/list")).status  # the key is ambiguous
 
 
 async def test_what_came_together_is_one_message_for_who_asks_so(api: Api) -> None:

@@ -31,7 +31,7 @@ async def test_a_named_subscription_gets_what_came_while_no_program_read(trio: T
         came = []
         async with contextlib.aclosing(c.subscribe("test", "orders", name="billing")) as messages:
             async for message in messages:
-                if message.value == 0:  # of those that were sent until it had begun
+                if message.value == 0:  # left over from the messages sent until the subscription started
                     await message.accept()
                     continue
                 if message.value == 7 and 7 not in came:

@@ -1,4 +1,4 @@
-"""State as tables of SQLite, from real nodes: by the commands, and where a node does not show it all at once."""
+"""Mirroring state from real nodes into SQLite tables, by command and when one watch cannot list all keys."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ async def test_events_and_calls_are_tables(nodes: Nodes, tmp_path: Path) -> None
 
 
 class Bounded(Client):
-    """A client of nodes that show no more than one key by one watch."""
+    """A client that simulates nodes whose watches return at most one key."""
 
     def watch(self, system: str, key: str | None = None, **options: Any) -> AsyncGenerator[WatchEvent, None]:
         if key is None and len(options["prefix"]) < 2:

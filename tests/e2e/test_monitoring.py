@@ -1,4 +1,4 @@
-"""The alert rules and the Grafana board ask for metrics that a node has."""
+"""The alert rules and the Grafana dashboard use only metrics that a node exports."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def test_alerts_and_board_ask_for_metrics_that_a_node_has(nodes: Nodes) ->
     node = await nodes.start("a")
     async with aiohttp.ClientSession() as session, session.get(f"http://{node.http}/metrics") as response:
         text = await response.text()
-    # A counter that begins at 1 has no increase: an alert on it would stay silent at the first alarm.
+    # A counter that first appears with the value 1 shows no increase, so an alert would miss the first alarm.
     assert 'crdtmesh_replication_alarms_total{kind="audit_mismatch"} 0.0' in text
     known = {*FAMILY.findall(text), *FAMILY.findall(of_a_node_in_trouble())}
 
@@ -41,7 +41,7 @@ async def test_alerts_and_board_ask_for_metrics_that_a_node_has(nodes: Nodes) ->
 
 
 def of_a_node_in_trouble() -> str:
-    """With the metrics of a certificate and of alarms, which others lack."""
+    """A node that also exports certificate and alarm metrics, which other nodes lack."""
     gauges = Gauges({}, *(0, 0, 0, 0, 0), is_ready=True, stall_worst_s=0.0, certificate_ends_s=1.0)
     counts = Counts(0, {"replication.alarm.replica_id_used_twice": 1})
     metrics = Metrics(node="a", version="1", gauges=lambda: gauges, counts=lambda: counts)

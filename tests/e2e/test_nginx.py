@@ -1,4 +1,4 @@
-"""The manual's settings for nginx, in a real one in front of a node."""
+"""The manual's nginx configuration, tested with a real nginx in front of a node."""
 
 from __future__ import annotations
 

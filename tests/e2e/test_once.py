@@ -1,4 +1,4 @@
-"""`crdtmesh once` runs a command at most once in the mesh, whatever becomes of it."""
+"""`crdtmesh once` runs a command at most once in the mesh, however the command ends."""
 
 from __future__ import annotations
 

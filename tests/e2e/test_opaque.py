@@ -1,4 +1,4 @@
-"""An actor with an opaque state runs on one node, is called on all, and is taken over with its state."""
+"""An opaque actor runs on one node, can be called through any node, and keeps its state after a failover."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.e2e.actors import Goods
 from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, hosted, linked
 
-# A state that was younger when it was replaced is no revision.
+# A state that is replaced sooner than this is not kept as a revision.
 REVISION_INTERVAL_S = 2.1
-# Ten of them are more than one message may hold.
+# Ten such states exceed the size limit of one message.
 LARGE_BYTES = 2_900_000
 
 
@@ -76,7 +76,7 @@ async def test_a_node_that_stood_still_undoes_nothing_of_what_others_did_with_it
     assert await eventually(puts)
     items = (await _call(other.grpc, "show")).items
     assert ["before", *map(str, range(5))] == items[:6]
-    # More than once where the first tries ended as unknown.
+    # The item may appear several times if the first attempts had an unknown outcome.
     assert {"after"} == set(items[6:])
 
 
@@ -146,7 +146,7 @@ async def test_large_states_are_taken_up_again_all_at_once_and_on_another_node(n
         await client.spawn("test", *names, parent="basket")
         for name in names:
             await client.invoke("test", name, "put", large)
-            assert [True] == await client.stop("test", name)  # before it stops by itself, being idle
+            assert [True] == await client.stop("test", name)  # before it is passivated for being idle
         assert [False] * len(names) == await client.stop("test", *names)
         found = await asyncio.gather(*(client.invoke("test", name, "show", returns=Goods) for name in names))
         assert all([large] == goods.items for goods in found)
@@ -192,7 +192,7 @@ async def _call(address: str, action: str, argument: Any = None) -> Goods:
 
 
 async def _answered(address: str) -> Goods | None:
-    """The state, once somebody has taken the actor over."""
+    """Returns the state after another node has taken over the actor."""
     try:
         return await _call(address, "show")
     except CallError:

@@ -1,4 +1,4 @@
-"""Web pages of other origins: they call a contract with a ticket, and never reach the node's own paths."""
+"""Browser clients of other origins can call a contract with an access ticket, but never the node's own routes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Response:
 
 
 async def ask(node: LocalNode, method: str, path: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
-    """One request."""
+    """Sends one HTTP request."""
     async with (
         ClientSession(f"http://{node.http}") as session,
         session.request(method, path, data=body, headers=headers) as answer,
@@ -41,7 +41,7 @@ async def ask(node: LocalNode, method: str, path: str, headers: Mapping[str, str
 
 @pytest.fixture
 async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
-    """A node whose contract pages of one origin may call."""
+    """A node that allows browser clients of one origin to call its contract."""
     protos = tmp_path / "protos"
     protos.mkdir()
     (protos / "tour.proto").write_text(PROTO, encoding="utf-8")
@@ -68,7 +68,7 @@ async def test_a_page_calls_a_contract_with_a_ticket_and_nothing_else(node: Loca
     assert "permission_denied" == _code(await call("/tour.Counter/Count", **shown))
     assert "permission_denied" == _code(await call("/tour.Clock/Count", "https://evil.example", **shown))
 
-    # The node's own paths have no answer for a page, whatever it shows.
+    # The node's own routes are closed to other origins, whatever credentials they present.
     for method, path in (
         ("POST", "/api/v1/system"),
         ("POST", "/system/hello/actors/Clock/invoke"),
@@ -90,7 +90,7 @@ async def test_browsers_hear_before_a_call_which_pages_may(node: LocalNode) -> N
         assert (
             "Access-Control-Allow-Origin" not in (await ask(node, "OPTIONS", path, {"Origin": SHOP, **wants})).headers
         )
-    # A page can read what is wrong with its call.
+    # A browser client can read the error of its call.
     for method, path, status in (("POST", "/tour.Clock/Nothing", 404), ("PUT", "/tour.Clock/Count", 405)):
         refused = await ask(node, method, path, {"Origin": SHOP})
         assert (status, SHOP) == (refused.status, refused.headers["Access-Control-Allow-Origin"])
@@ -108,12 +108,12 @@ async def test_a_proxy_in_front_of_grpc_needs_a_ticket_too(node: LocalNode) -> N
             metadata=tuple({**passed_on, "authorization": f"Bearer {ticket}"}.items()),
         )
         assert 3 == len([answer async for answer in allowed])
-        # Without a message: one that would leave behind the refusal is an error of grpcio's own.
+        # Send no message, because grpcio raises an error of its own if a message is sent after the rejection.
         refused = count(metadata=tuple(passed_on.items()))
         assert grpc.StatusCode.UNAUTHENTICATED is await refused.code()
 
 
 def _code(response: Response) -> str:
-    """Of the error at the end of a stream of Connect."""
+    """Returns the error code at the end of a Connect stream."""
     assert (200, 2) == (response.status, response.body[0])
     return str(json.loads(response.body[5:])["error"]["code"])

@@ -1,4 +1,4 @@
-"""Nodes that gather updates and pass them on bring them everywhere."""
+"""Updates reach all nodes when nodes batch and forward them."""
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.sdk.client.client import Client

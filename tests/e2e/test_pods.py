@@ -1,4 +1,4 @@
-"""Pods of a StatefulSet, as processes with the pods' own start script: some come, and go again, under load."""
+"""Scales a simulated StatefulSet up and down under load. The pods are processes that use the real start script."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MOST = 5
 
 
 class Pods:
-    """What Kubernetes does with them."""
+    """Starts and stops pods as Kubernetes would."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -31,12 +31,12 @@ class Pods:
 
     @property
     def addresses(self) -> list[str]:
-        """Of each."""
+        """The address of each pod."""
         return [f"127.0.0.1:{self._machines[number].environment['CRDTMESH_GRPC_PORT']}" for number in self._processes]
 
     @contextlib.asynccontextmanager
     async def service(self) -> AsyncIterator[str]:
-        """One name for all: a connection leads to one of those that are to stay, and stays there."""
+        """Simulates a Service: each connection is routed to one of the pods that will remain."""
         connections: set[asyncio.Task[None]] = set()
 
         def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -45,7 +45,7 @@ class Pods:
         server = await asyncio.start_server(connect, "127.0.0.1")
         yield f"crdtmesh.localhost:{server.sockets[0].getsockname()[1]}"
         server.close()
-        for connection in connections:  # gRPC keeps that of a closed client until it is collected
+        for connection in connections:  # gRPC keeps a closed client's connection until it is garbage-collected
             connection.cancel()
         await asyncio.gather(*connections, return_exceptions=True)
 
@@ -60,7 +60,7 @@ class Pods:
             await asyncio.gather(pass_on(reader, there), pass_on(back, writer))
 
     async def scale(self, count: int) -> None:
-        """Starts pods, or ends the last ones, all at once."""
+        """Starts pods or stops the last pods, in parallel."""
         for number in range(len(self._processes), count):
             await self._begin(number)
         await asyncio.gather(*map(self._end, range(count, len(self._processes))))
@@ -108,7 +108,7 @@ class Pods:
         return True
 
     async def kill(self) -> None:
-        """Ends all."""
+        """Kills all pods."""
         for process in self._processes.values():
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
@@ -116,7 +116,7 @@ class Pods:
 
 
 async def pass_on(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-    """One direction of a connection; the other one ends with it."""
+    """Copies one direction of a connection. When it ends, the other direction ends too."""
     with contextlib.closing(target), contextlib.suppress(ConnectionError):
         while data := await source.read(1 << 16):
             target.write(data)
@@ -147,7 +147,7 @@ async def test_pods_lose_nothing(pods: Pods) -> None:
 
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as orders:
         for count in (MOST, VOTERS):
-            if count == VOTERS:  # two through a pod that is to go, and two by the name of all
+            if count == VOTERS:  # two clients use a pod that will be removed, and two use the Service
                 name = await stack.enter_async_context(pods.service())
                 for _ in range(2):
                     orders.create_task(order(await stack.enter_async_context(Client(name))))

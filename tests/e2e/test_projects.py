@@ -1,4 +1,4 @@
-"""The recipes of docs/guides/frameworks.md run as they stand there, all on the node that the first of them starts."""
+"""The recipes of docs/guides/frameworks.md run as written, and share the node that the first recipe starts."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ WORKERS = 4
 
 @pytest.fixture
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A folder with the recipes, whose programs keep their state beside them; their node is ended with the test."""
+    """A folder with the recipes and their data. Their node is stopped after the test."""
     for name, text in SAVED.items():
         (tmp_path / name).write_text(text)
     for name in [name for name in os.environ if name.startswith("CRDTMESH_")]:
@@ -50,7 +50,7 @@ def run(program: str) -> str:
 
 
 def visit() -> str:
-    """What the view of the page's Django recipe answers, served by the page's command."""
+    """Serves the Django recipe with the documented command, and returns the view's response."""
     (port,) = free_ports(1)
     command = [sys.executable, *DJANGO.split(), "--noreload", str(port)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
@@ -97,7 +97,7 @@ def test_four_workers_share_a_node_and_no_later_request_notices_a_death(project:
             node = pid_of(project / "crdtmesh" / "shop")
             assert node is not None
             os.kill(node, signal.SIGKILL)
-            while Path(f"/proc/{node}/task/{node}/children").exists():  # ends when the system has taken it away
+            while Path(f"/proc/{node}/task/{node}/children").exists():  # until the kernel has removed the process
                 time.sleep(0.01)
             assert '["bread","eggs","milk","salt"]' == post(f"{address}/salt")
 

@@ -1,4 +1,4 @@
-"""The recipes run as they stand in the manual, and do what it says."""
+"""The recipes run as written in the manual and behave as documented."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def machine(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Mac
 
 @contextlib.asynccontextmanager
 async def running(machine: Machine, line: str) -> AsyncIterator[asyncio.subprocess.Process]:
-    """A program that goes on until Ctrl-C, which it gets at the end."""
+    """Runs a program in the background, and sends it Ctrl-C at the end of the block."""
     process = await machine.start(runnable(line))
     try:
         yield process
@@ -59,7 +59,7 @@ async def running(machine: Machine, line: str) -> AsyncIterator[asyncio.subproce
 
 
 async def says(process: asyncio.subprocess.Process, wanted: str) -> str:
-    """The first line that begins so."""
+    """Returns the first output line with this prefix."""
     assert process.stdout is not None
     async with asyncio.timeout(30):
         async for line in process.stdout:

@@ -1,4 +1,4 @@
-"""`crdtmesh up --reload` brings changed actors in, and no call fails over it."""
+"""`crdtmesh up --reload` loads changed actors without failing any call."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Oven:
 
 @pytest.fixture
 async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
-    """One that runs a node with `home.py`, which follows its files."""
+    """A machine whose node runs `home.py` and reloads it on changes."""
     print(f"logs in {tmp_path}")
     made = Machine.make(tmp_path / "kitchen", cluster=tmp_path.name)
     (made.folder / "home.py").write_text(HOME)
@@ -65,7 +65,7 @@ async def test_a_changed_file_is_served_without_a_failed_call_and_a_broken_one_n
             return expected == found
 
         assert await answers("one")
-        words.write_text('ANSWER = "two"\n')  # as long as before, and perhaps within the same second
+        words.write_text('ANSWER = "two"\n')  # same length as before, and possibly within the same second
         assert await eventually(lambda: answers("two"), timeout_s=60)
         words.write_text("ANSWER = = 3\n")
         log = machine.folder / "log"

@@ -17,7 +17,7 @@ async def test_node_is_back_before_its_peers_look_for_it_though_its_join_list_is
     await trio.c.start()
     began_s = time.monotonic()
     assert await eventually(lambda: linked([trio.b, trio.c]), timeout_s=40)
-    # About one second on a quiet machine; its peers look for members that failed every 30 s.
+    # This takes about a second on a quiet machine. The peers would only retry a failed member after 30 s.
     assert time.monotonic() - began_s < 15
 
 

@@ -1,4 +1,4 @@
-"""A node that systemd runs is told of: how it is doing, by its socket."""
+"""A node that runs under systemd reports its state on the notification socket."""
 
 from __future__ import annotations
 

@@ -41,4 +41,4 @@ async def _reads(client: Client, actor: str, action: str, expected: object) -> b
     try:
         return bool(expected == await client.invoke("shops", actor, action))
     except CallError:
-        return False  # its node is away
+        return False  # the shop's node is down

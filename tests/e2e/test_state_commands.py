@@ -159,7 +159,7 @@ async def test_answers_are_no_larger_than_any_client_takes(nodes: Nodes) -> None
                 state_pb2.GetStateRequest(key=name, without_token=without)
             )
             assert without == (not answer.token)
-        request.page_token = "%%%%"  # no character that a token has; what is left of it would be the first page's
+        request.page_token = "%%%%"  # invalid token characters; dropping them would leave the first page's token
         with pytest.raises(grpc.aio.AioRpcError, match="page_token"):
             await state_pb2_grpc.StateStub(channel).List(request)
     assert keys == found

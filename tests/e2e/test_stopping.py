@@ -1,4 +1,4 @@
-"""Ctrl-C, SIGTERM and `leave`: what is in flight ends, the others are told, the exit code is 0."""
+"""On Ctrl-C, SIGTERM and `leave`, a node finishes calls in flight, notifies its peers and exits with 0."""
 
 import asyncio
 import contextlib
@@ -62,7 +62,7 @@ async def test_a_signal_during_the_start_exits_0(tmp_path: Path, number: int) ->
 
 
 async def stuck(folder: Path) -> tuple[asyncio.subprocess.Process, Path]:
-    """A node whose actors are never imported: their module serves or waits meanwhile. Beside it, their process."""
+    """A node whose actor module never finishes importing, because it serves or waits, and that module's process."""
     imported = folder / "imported"
     (folder / "stuck.py").write_text(
         f"import os, pathlib, time\npathlib.Path({str(imported)!r}).write_text(str(os.getpid()))\ntime.sleep(600)\n"
@@ -92,7 +92,7 @@ async def test_what_a_client_got_before_the_actors_were_imported_outlives_a_kill
     assert -signal.SIGKILL == await killed.wait()
     assert await eventually(lambda: asyncio.sleep(0, not host.exists()))
 
-    # The rights to sell are those of that run, which was noted before its first client came.
+    # The rights to sell belong to that run of the node, which was recorded before its first client connected.
     node = LocalNode("a", tmp_path, cluster="crdtmesh", arguments=("--discovery", "none"))
     await node.start()
     async with Client(node.grpc) as client:
@@ -101,7 +101,7 @@ async def test_what_a_client_got_before_the_actors_were_imported_outlives_a_kill
 
 
 async def left(client: Client) -> tuple[bool, object]:
-    """What is left of the stock when one was sold."""
+    """Sells one item and returns the remaining stock."""
     changed, value = await client.state.update("shop", "stock", "BoundedCounter", Operation("decrement", (1,)))
     assert isinstance(value, dict)
     return changed, value["value"]
@@ -125,7 +125,7 @@ async def test_a_second_ctrl_c_ends_a_node_at_once(nodes: Nodes) -> None:
         call = asyncio.create_task(client.invoke("test", "echo", "wait", 50, timeout=55))
         await asyncio.sleep(0.5)
         node.signal(signal.SIGINT)
-        node.signal(signal.SIGINT)  # as `uv run` passes on what the terminal has sent already
+        node.signal(signal.SIGINT)  # a second signal, because `uv run` forwards the one that the terminal already sent
         await asyncio.sleep(0.6)
         node.signal(signal.SIGINT)
         with pytest.raises(CallError) as lost:

@@ -1,4 +1,4 @@
-"""Bytes from unauthenticated clients on every port: counted, nothing changed, the connection closed."""
+"""Garbage from unauthenticated clients on any port is counted, changes nothing, and closes the connection."""
 
 import asyncio
 import random
@@ -23,7 +23,7 @@ STREAMS = ("Actors/InvokeStream", "ActorHost/Connect")
 
 @pytest.fixture(autouse=True)
 async def _nothing_changes(trio: Trio) -> object:
-    """Around each test here: members, links and state are the same afterwards."""
+    """Checks after each test that members, links and state are unchanged."""
     update = ("state", "update", "test/kept", "increment", "5", "--type", "PNCounter")
     assert 0 == (await crdtmesh(*update, endpoint=trio.a.grpc)).code
     assert await eventually(lambda: _agree(trio))

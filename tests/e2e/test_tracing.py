@@ -57,7 +57,7 @@ stop_logs()
 
 
 class Collector:
-    """Has the spans that it got by trace."""
+    """Stores the received spans by trace."""
 
     def __init__(self) -> None:
         self.spans: dict[bytes, list[tuple[str, bytes, bytes, str]]] = {}
@@ -74,7 +74,7 @@ class Collector:
 
 @pytest.fixture
 async def collector(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Collector]:
-    """One that all processes of the test send to."""
+    """A collector that all processes of the test send to."""
     (port,) = free_ports(1)
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", f"http://127.0.0.1:{port}")
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
@@ -99,7 +99,7 @@ async def test_a_trace_goes_from_the_client_through_node_and_peer_to_the_handler
     assert await eventually(lambda: asyncio.sleep(0, [4] == [*map(len, spans.values())]))
     assert ["client", "a", "b", "tests.e2e.actors"] == chain(spans.popitem()[1])
 
-    # And one that a client in another language began, by the metadata of gRPC.
+    # Also continue a trace that a client in another language started and passed in gRPC metadata.
     trace = "0af7651916cd43dd8448eb211c80319c"
     request = protocol_pb2.InvocationRequest(action_name="wait")
     request.value.type_url, request.value.value = encode(0.0)
@@ -154,11 +154,11 @@ async def test_no_process_waits_for_a_collector_that_does_not_answer(monkeypatch
         ended = await python("-c", ENDING)
     assert 0 == ended.code
     assert "tracing.not_sent" in ended.err
-    assert "Failed to export" not in ended.err  # what OpenTelemetry says when it has given up itself
+    assert "Failed to export" not in ended.err  # OpenTelemetry logs this when its own export gives up
 
 
 def chain(spans: list[tuple[str, bytes, bytes, str]], parent: bytes = b"") -> list[str]:
-    """Where the spans were made, from the first to the innermost."""
+    """Returns where each span was created, from the root to the innermost span."""
     by_parent = {found[2]: found for found in spans}
     places = []
     while parent in by_parent:

@@ -1,4 +1,4 @@
-"""A site with a mesh of its own, which hands orders on to the mesh that all sites share, as the manual has it."""
+"""The manual's two-mesh setup: a site with its own mesh forwards orders to the mesh that all sites share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ORDERS = 300
 
 
 class Sites:
-    """The hall with a node of both meshes, and the office with one of the shared mesh."""
+    """The hall runs a node in each mesh. The office runs a node in the shared mesh only."""
 
     def __init__(self, folder: Path) -> None:
         def node(name: str, cluster: str, *arguments: str) -> LocalNode:

@@ -46,7 +46,7 @@ async def test_output_that_cannot_be_written_is_told_in_one_line() -> None:
 
 @pytest.mark.parametrize("is_full", [False, True])
 async def test_a_node_goes_on_when_its_output_leads_nowhere(tmp_path: Path, is_full: bool) -> None:
-    """Nobody reads it any more, or the disk of its log is full."""
+    """Either the pipe has no reader, or the disk of the log file is full."""
     if is_full:
         writer = os.open("/dev/full", os.O_WRONLY)
     else:

@@ -1,4 +1,4 @@
-"""Watches of real nodes: by the SDK and by the command line, over restarts and broken connections."""
+"""Watches on real nodes, through the SDK and the command line, across restarts and broken connections."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Events = AsyncGenerator[WatchEvent, None]
 
 
 async def following(events: Events, *kinds: str) -> list[WatchEvent]:
-    """The next events, which are of these kinds."""
+    """Returns the next events, which must be of these kinds."""
     async with asyncio.timeout(20):
         found = [await anext(events) for _ in kinds]
     assert list(kinds) == [event.kind for event in found]
@@ -55,7 +55,7 @@ async def test_a_watch_shows_a_snapshot_and_then_changes_of_all_nodes_until_it_i
             [changed] = await following(events, "changed")
             assert MapChange(changed={"milk": (3, 4)}) == changed.change
 
-        # Its token goes on where it was; the changes that came meanwhile are one.
+        # The token resumes the watch, and the changes made in between are coalesced into one event.
         for _ in range(3):
             await client.state.update("test", "stock/milk", "PNCounter", Operation("increment", (1,)))
         async with contextlib.aclosing(client.watch("test", prefix="stock/", token=changed.token)) as events:
@@ -137,5 +137,5 @@ async def test_the_command_prints_lines_of_json_and_a_watch_ends_with_its_client
 
 
 async def watches_are(node: LocalNode, count: int) -> bool:
-    """Whether so many readers watch at a node."""
+    """Returns whether a node has this number of watches."""
     return (await status(node)).counters["watches.readers"] == count

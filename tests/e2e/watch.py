@@ -1,4 +1,4 @@
-"""What nodes say of themselves, asked by the client."""
+"""Helpers that query the status and state of real nodes."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ async def status(node: LocalNode, *, digests: bool = False) -> NodeStatus:
 
 
 async def member_states(node: LocalNode) -> dict[str, str]:
-    """Name to state, as one node sees the members."""
+    """Returns the state of each member by name, as one node sees it."""
     async with Client(node.grpc, timeout=5.0) as client:
         return {member.name: member.state for member in await client.members()}
 
 
 async def start_ids(node: LocalNode) -> dict[str, str]:
-    """Name to start id, as one node sees the members."""
+    """Returns the start id of each member by name, as one node sees it."""
     async with Client(node.grpc, timeout=5.0) as client:
         return {member.name: member.start_id for member in await client.members()}
 
 
 async def value(node: LocalNode, key: str) -> object:
-    """What an entry of the system `test` reads as on a node; None when it has none."""
+    """Returns a node's value of an entry in the system `test`, or None if the entry is missing."""
     async with Client(node.grpc, timeout=5.0) as client:
         entry = await client.state.get("test", key)
         return None if entry is None else entry.value
 
 
 async def digests(nodes: list[LocalNode]) -> set[str]:
-    """The digests of the system `test`; one when all nodes hold equal bytes."""
+    """Returns the distinct digests of the system `test`. There is exactly one if the nodes have converged."""
     found = set()
     for node in nodes:
         systems = {item.system: item.digest for item in (await status(node, digests=True)).systems}
@@ -51,6 +51,6 @@ def peers_file(node: LocalNode) -> Path:
 
 
 async def remembers(node: LocalNode, count: int) -> bool:
-    """Whether the node would find so many peers again."""
+    """Returns whether the node has stored this number of peers for its next start."""
     file = peers_file(node)
     return file.exists() and len(json.loads(file.read_text())["peers"]) == count

@@ -41,12 +41,12 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """For mypy, which reads the SDK once."""
+    """A shared mypy cache, so that the SDK is analysed only once."""
     return tmp_path_factory.mktemp("cache")
 
 
 def mypy(*arguments: str, folder: Path, cache: Path) -> str:
-    """What mypy prints, with nothing of this project's own settings."""
+    """Runs mypy without this project's settings, and returns its output."""
     options = ("--strict", "--config-file=", f"--cache-dir={cache}", "--no-error-summary", "--hide-error-context")
     command = [sys.executable, "-m", "mypy", *options, *arguments]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout

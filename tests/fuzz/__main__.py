@@ -1,7 +1,7 @@
 """`python -m tests.fuzz [--seconds N] [--target NAME] [--seed N] [--json] [--keep]`: fuzzes every parser.
 
-`--keep` adds what reached new lines to the corpus. Exit status 1 if something was found; then each find is printed with
-the input, which belongs into the corpus together with its fix.
+`--keep` adds inputs that reached new lines to the corpus. Exits with 1 if an input caused a failure, and prints that
+input. Add it to the corpus together with the fix.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""A small fuzzer: mutated inputs, and those that reach new lines are kept and mutated further.
+"""A small coverage-guided fuzzer: inputs that reach new lines are kept and mutated further.
 
-Lines are counted by the interpreter's own tracing, which makes a run some ten times slower and needs no tool. Inputs
-are drawn from a seeded source, so a find replays from its seed; what is found is printed whole in any case.
+Coverage comes from the interpreter's own tracing, which is about ten times slower but needs no other tool. Mutations
+are seeded, so a failure can be replayed from its seed. The failing input is also printed in full.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ __all__ = ["CORPUS", "Report", "fuzz", "read_corpus", "write_corpus"]
 
 CORPUS: Final = Path(__file__).parent / "corpus"
 INPUT_SIZE_BYTES_MAX: Final = 4_096
-# Of each target; the file stays readable, and the test that replays all of it stays short.
+# Corpus size per target. This keeps the file readable and the replay test short.
 KEPT_MAX: Final = 200
 
 _INTERESTING: Final = (0, 1, 0x7F, 0x80, 0xFF, 0xC0, 0xC1, 0xDC, 0xDD, 0xDE, 0xDF, 0xC6, 0xDB)
@@ -30,14 +30,13 @@ _INTERESTING: Final = (0, 1, 0x7F, 0x80, 0xFF, 0xC0, 0xC1, 0xDC, 0xDD, 0xDE, 0xD
 
 @dataclass(slots=True)
 class Report:
-    """What one target showed.
+    """The result of fuzzing one target.
 
     Attributes:
-        target: its name.
-        inputs: that were tried.
-        lines: reached, of the target's modules.
-        kept: inputs of the corpus afterwards.
-        finds: tracebacks, by the input in hexadecimal.
+        inputs: the number of inputs tried.
+        lines: the number of lines reached in the target's modules.
+        kept: the size of the corpus afterwards.
+        finds: tracebacks, keyed by the input in hexadecimal.
     """
 
     target: str
@@ -48,13 +47,13 @@ class Report:
 
 
 def read_corpus(name: str) -> list[bytes]:
-    """The inputs that were kept: one a line, in hexadecimal."""
+    """Reads the corpus, which has one hexadecimal input per line."""
     path = CORPUS / f"{name}.hex"
     return [bytes.fromhex(line) for line in path.read_text().split()] if path.exists() else []
 
 
 def write_corpus(name: str, inputs: list[bytes]) -> None:
-    """Keeps inputs."""
+    """Writes inputs to the corpus."""
     (CORPUS / f"{name}.hex").write_text("".join(f"{data.hex()}\n" for data in inputs))
 
 
@@ -80,7 +79,7 @@ def fuzz(target: Target, *, seconds: float, seed: int) -> tuple[Report, list[byt
         tried.add(mark)
         report.inputs += 1
         lines = _traced(target, data, report)
-        # Compiled modules have no lines to see; then what was given is mutated, and nothing else.
+        # Compiled modules report no line coverage. In that case only the given inputs are mutated.
         is_new = not lines <= reached if lines else data in given
         if is_new and len(kept) < KEPT_MAX:
             reached |= lines

@@ -1,6 +1,6 @@
-"""Every parser of bytes from outside, as a function that may raise nothing but what it declares.
+"""Fuzz targets for every parser of external bytes.
 
-Each target swallows the errors that its parser declares; whatever else comes out of it is a find.
+Each target catches the errors that its parser declares. Any other exception is a failure.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ AWAY: Final = Endpoint("10.0.0.9", 7946)
 VERSIONS: Final = bytes([1, 5, 2, 2, 5, 4])
 LINKS: Final = LinkOptions()
 ACTOR: Final = ActorAddress("shop", "list")
-# Each type takes some of these.
+# Each CRDT type supports some of these operations.
 _OPERATIONS: Final = (
     Operation("add", ("milk",)),
     Operation("increment", (3,)),
@@ -98,12 +98,12 @@ _OPERATIONS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One parser.
+    """One parser to fuzz.
 
     Attributes:
-        name: of the target, and of its corpus.
-        modules: whose lines count as reached.
-        seeds: inputs that are good.
+        name: names the target and its corpus.
+        modules: the modules whose line coverage guides the fuzzer.
+        seeds: valid inputs.
         run: parses one input.
     """
 
@@ -229,7 +229,7 @@ def _delta(data: bytes) -> None:
 
 
 def _deltas() -> list[bytes]:
-    """A small state of each type, behind the byte that says which."""
+    """Returns a small encoded state of each type, prefixed with its type byte."""
     made = []
     for number, name in enumerate(registry.names()):
         data_type, table = registry.get(name), ReplicaTable()
@@ -258,7 +258,7 @@ def _texts() -> list[bytes]:
 
 
 def _document(data: bytes) -> None:
-    """What passes our own parser is no trouble for the library, alone or put together with the document it is about."""
+    """Input that our parser accepts must be safe for the library, both alone and merged with its document."""
     [whole] = _documents()
     with suppress(CodecError):
         document: Doc[Any] = Doc(client_id=1)
@@ -273,7 +273,7 @@ def _document(data: bytes) -> None:
 
 
 def _rewritten(*updates: bytes) -> None:
-    """A document reads the same after it was rewritten, whoever wrote what in it."""
+    """Rewriting a document must preserve its content, for any input."""
     table = ReplicaTable()
     states: list[State[Any]] = [State(Y_DOCUMENT, table, replica_id=bytes([name]) * 16) for name in b"abc"]
     for state, update in zip(states, updates, strict=False):
@@ -375,7 +375,7 @@ def _editor(data: bytes) -> None:
 
 
 def _frames(data: bytes, size: int) -> Iterator[bytes]:
-    """What an editor sends, in pieces of this size."""
+    """Parses an editor's byte stream in chunks of this size."""
     reader = FrameReader(1_024)
     with suppress(BadFrame):
         for at in range(0, len(data), size):
@@ -384,7 +384,7 @@ def _frames(data: bytes, size: int) -> Iterator[bytes]:
 
 
 def _editors() -> list[bytes]:
-    """Frames under a mask of zeros, so that what is changed in them is changed in the message."""
+    """Seed frames with an all-zero mask, so that mutating a frame mutates the message in the same way."""
     presence = messages.presence(pack_states([ClientState(1, 2, '{"name":"Ann"}')]))
     said = [messages.ask(b"\0"), messages.change(b"\0\0"), presence, pack_text("shop/list") + messages.ask(b"\0")]
     frames = [frame_of(each) for each in said]

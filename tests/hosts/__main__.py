@@ -1,7 +1,8 @@
-"""The command `python -m tests.hosts`: real nodes on many virtual hosts of one machine, with faults of all kinds.
+"""`python -m tests.hosts`: runs real nodes on virtual hosts of one machine, and injects faults.
 
-One line for each cell of the matrix on standard error, and with `--json` one line of JSON for the whole on standard
-output. Exit status 0 if every cell kept every promise; with `--planted`, if some cell did not.
+A cell of the test matrix is one combination of mesh size, network fault and host fault. Prints one line per cell to
+standard error and, with `--json`, a summary to standard output. Exits with 0 if all guarantees held in every cell or,
+with `--planted`, if at least one cell failed.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 async def _run(given: argparse.Namespace, cells: list[Cell]) -> int:
-    # Process 1 of a process table ends by no signal that it does not handle.
+    # PID 1 of a namespace ignores any signal for which it has no handler.
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):

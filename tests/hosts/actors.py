@@ -1,4 +1,4 @@
-"""Application of the hosts' nodes: the opaque actor that black-box clients call."""
+"""The application that the nodes run: the opaque actor that black-box clients call."""
 
 from __future__ import annotations
 

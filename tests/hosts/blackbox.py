@@ -1,4 +1,4 @@
-"""Black-box clients of real nodes: those of the simulator, through the SDK's own client."""
+"""Runs the simulator's black-box clients against real nodes, through the SDK."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ APPLICATION: Final = ("--actors", "tests.hosts.actors:system", "--system", syste
 
 OPAQUE: Final = frozenset({Kind.ADD, Kind.SHOW, Kind.LATER})
 
-# Between the beginnings of two calls of one kind, whoever makes them: some forty a second of all kinds together.
+# Mean interval between calls of one kind, across all clients. All kinds together make about 40 calls per second.
 PAUSE_NS_MEAN: Final = 133 * MILLISECOND_NS
 
 NOT_WHILE_UPDATED: Final = ("session_sees_itself", "touched_lives")
@@ -40,11 +40,11 @@ NOT_WHILE_UPDATED: Final = ("session_sees_itself", "touched_lives")
 
 @dataclass(frozen=True, slots=True)
 class Crowd:
-    """Who calls during a cell.
+    """The black-box clients of a cell.
 
     Attributes:
-        promises: names of those that are checked, as for the simulator; each has its clients.
-        clients: how many of each kind. Each may have several calls in flight.
+        promises: the guarantees to check, named as in the simulator. Each has its own kind of client.
+        clients: the number of clients of each kind. Each may have several calls in flight.
     """
 
     promises: str = ALL
@@ -59,21 +59,21 @@ def brief_crowd() -> Crowd:
 
 @dataclass(slots=True, kw_only=True)
 class RealRecord(Record):
-    """Record of a mesh whose nodes may have been of the first release in the beginning.
+    """The call record of a real mesh, which may have started with nodes of the first release.
 
     Attributes:
-        promised_ns: from when on opaque states are promised: no node waits for an older voter any more.
+        promised_ns: when the guarantees of opaque state begin, because no node waits for an older voter any more.
     """
 
     promised_ns: int = 0
 
     def is_owed(self, request: Request) -> bool:
-        """As in every record; calls of opaque actors that began too early are not."""
+        """Like the base method, but exempts calls to opaque actors that began before `promised_ns`."""
         is_early = request.kind in OPAQUE and request.began_ns < self.promised_ns
         return not is_early and Record.is_owed(self, request)
 
     def early(self) -> tuple[int, int]:
-        """Of the acknowledged calls that began too early, how many there are, and how many are gone."""
+        """Returns how many acknowledged calls began before `promised_ns`, and how many of them were lost."""
         calls = [
             request
             for request in self.of(Kind.ADD, Kind.LATER)
@@ -90,7 +90,7 @@ def released(folder: Path, commit: str) -> dict[str, str]:
 
 
 class RealMesh:
-    """The nodes, each by a client that is connected there."""
+    """Gives the black-box clients access to real nodes, with one SDK client per node."""
 
     def __init__(self, prefix: str, nodes: Mapping[str, Client]) -> None:
         self.system = system.name
@@ -107,25 +107,25 @@ class RealMesh:
         return self._nodes[node].state
 
     async def invoke(self, node: str, actor: ActorRef, call: Invocation) -> Any:
-        """Calls an actor at a node; the answer of a call with a delay says that it is kept."""
+        """Calls an actor at a node. For a delayed call, the reply only confirms that the call is stored."""
         client, name = self._nodes[node], (actor.system, actor.name, call.action, call.argument)
         if call.delay_s:
             return await client.send(*name, parent=actor.parent, timeout=call.timeout_s, delay=call.delay_s)
         return await client.invoke(*name, parent=actor.parent, timeout=call.timeout_s, operation_id=call.operation_id)
 
     def told(self, request: Request) -> None:
-        """Nobody else wants to know."""
+        """Does nothing, because only the simulator observes call outcomes."""
 
 
 class Callers:
     """The black-box clients of one cell.
 
     Args:
-        cell: name; no other cell uses the same actors.
-        nodes: a client for each.
-        seed: of what they ask.
-        crowd: who they are.
-        is_update: whether nodes of the first release are among them at first.
+        cell: the cell's name, which keeps its actors apart from those of other cells.
+        nodes: a client for each node.
+        seed: determines their requests.
+        crowd: the kinds and number of clients.
+        is_update: whether the mesh starts with nodes of the first release.
     """
 
     def __init__(
@@ -150,16 +150,16 @@ class Callers:
         )
 
     async def work(self) -> list[str]:
-        """Calls until `stop`, reads all in the end, and says which promises were broken."""
+        """Makes calls until `stop`, reads the final states, and returns the broken guarantees."""
         await self._work.work()
         return broken(self.record, self._promises)
 
     def updated(self) -> None:
-        """From now on no node waits for an older voter."""
+        """Records that the upgrade is complete, so that no node waits for an older voter."""
         self.record.promised_ns = time.monotonic_ns()
 
     def write(self, path: Path) -> None:
-        """One line of JSON for each call, by the time of day that logs have: for a cell that failed."""
+        """Writes one JSON line per call, with wall-clock times that match the logs, to debug a failed cell."""
         ahead_ns = time.time_ns() - time.monotonic_ns()
         with path.open("w") as lines:
             for request in self.record.requests:
@@ -170,5 +170,5 @@ class Callers:
                 lines.write(json.dumps(told) + "\n")
 
     def stop(self) -> None:
-        """The faults are over."""
+        """Signals that the faults have ended."""
         self._work.stop()

@@ -1,7 +1,7 @@
-"""Recorded clients of real nodes: what each asked, what it was told, and when, as the simulator's history.
+"""Clients of real nodes that record each request, outcome and time in the simulator's history format.
 
-Each element of a set, and each text of a register, is written by one call only. So the final states tell which calls
-took effect; `witnesses` draws those conclusions.
+Each set element and each register text is written by exactly one call, so the final states show which calls took
+effect. `witnesses` makes that inference.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ TAGS_PREFIX: Final = "tags-"
 AMOUNT_MAX: Final = 9
 BATCH_MAX: Final = 4
 
-# Two seconds are far beyond what a reachable majority takes; a client that gives up has an unknown outcome to record.
+# Far more than a reachable majority needs. A client that times out records an unknown outcome.
 LEVEL_TIMEOUT_S: Final = 2.0
 LEVELS: Final = 0.15
 
-# Clients of their own, numbered from here, with a pace at which a node has several calls in each commit.
+# First id of the burst clients, which are fast enough to put several calls into each commit.
 BURST_FIRST: Final = 1_000
 BURST_CLIENTS: Final = 8
 BURST_CALLS_MAX: Final = 16
 
-# How often an update with an operation id is sent again while nobody knows what became of it.
+# Maximum attempts for an update with an operation id while its outcome is unknown.
 ATTEMPTS_MAX: Final = 5
 
 KINDS: Final = {"up": 5, "read": 5, "move": 3, "add": 4, "batch": 2, "remove": 2, "set": 3}
@@ -49,12 +49,12 @@ operation id, until the outcome is known."""
 
 
 class Clients:
-    """Some clients of one mesh that work at the same time, each with one call in flight.
+    """Concurrent clients of one mesh, each with one call in flight.
 
     Args:
-        system: whose entries they use; nobody else does.
-        nodes: name to a client connected there.
-        seed: of what they ask.
+        system: the system that only these clients use.
+        nodes: a connected client for each node, by name.
+        seed: determines their requests.
     """
 
     def __init__(self, system: str, nodes: dict[str, Client], seed: str) -> None:
@@ -78,19 +78,19 @@ class Clients:
         await asyncio.gather(*self._tasks)
 
     def cancel(self) -> None:
-        """Ends those that still work, without waiting: for a trial that has failed by itself."""
+        """Cancels the remaining clients without waiting. Used when the trial has already failed."""
         for task in self._tasks:
             task.cancel()
 
     def lost_disk(self, node: str) -> None:
-        """A node has forgotten all that it acknowledged: it no longer sees what it is asked to remove."""
+        """Records that a node lost its disk, and with it the elements that it could have been asked to remove."""
         self.history.wipes.append((node, time.monotonic_ns()))
         for name, key in list(self._removable):
             if name == node:
                 del self._removable[name, key]
 
     def burst(self, node: str) -> None:
-        """Additions at one node without a pause, so that some are in flight when a fault hits the node."""
+        """Adds elements at one node without pausing, so that some calls are in flight when a fault hits the node."""
         numbers = range(BURST_FIRST, BURST_FIRST + BURST_CLIENTS)
         self._tasks += [asyncio.create_task(self._hurry(number, node)) for number in numbers]
 
@@ -126,7 +126,7 @@ class Clients:
         return self._begun(number, node, entry, operations, level if operations else "local")
 
     def _ask_state(self, rng: random.Random, number: int, node: str, kind: str, index: int) -> Call:
-        """One of STATE_KINDS."""
+        """Makes a call of one of the STATE_KINDS."""
         add = (Operation("add", (f"{number}.{len(self.history.calls)}",)),)
         sure = EntryKey(self.system, f"{SURE_PREFIX}{index}", "ORSet")
         if kind == "sure":
@@ -153,7 +153,7 @@ class Clients:
         return self._begun(number, node, sure, (), "majority")
 
     def _begun(self, number: int, node: str, entry: EntryKey, operations: tuple[Operation, ...], level: str) -> Call:
-        """One more call in the history."""
+        """Records the start of a call in the history."""
         call = Call(
             number=len(self.history.calls),
             client=number,
@@ -190,7 +190,7 @@ class Clients:
         if kind == "set":
             return EntryKey(self.system, f"note-{index}", "LWWRegister"), (Operation("set", (unique,)),)
         if kind == "remove":
-            # Only what this node has acknowledged: there it is seen, so the removal has to win.
+            # Remove only elements that this node acknowledged. It has observed them, so the removal must win.
             seen = self._removable.get((node, tags.key), [])
             if seen:
                 return tags, (Operation("remove", (seen.pop(rng.randrange(len(seen))),)),)
@@ -215,7 +215,7 @@ class Clients:
             await (self._update(call) if call.is_update else self._read(call))
             call.outcome = Outcome.OK
         except CallError as error:
-            # What may have been done at first was not undone by a later attempt that did nothing.
+            # If an earlier attempt may have been applied, a later `not_applied` does not make the outcome certain.
             is_sure = error.outcome == "not_applied" and call.outcome is not Outcome.UNKNOWN
             call.outcome = Outcome.FAILED if is_sure else Outcome.UNKNOWN
             call.reason = f"{error.code}: {error}"
@@ -251,5 +251,5 @@ class Clients:
 
 
 def count(calls: Sequence[Call], outcome: Outcome) -> int:
-    """How many updates ended so."""
+    """Returns the number of updates with this outcome."""
     return sum(1 for call in calls if call.is_update and call.outcome is outcome)

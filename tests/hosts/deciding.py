@@ -1,7 +1,7 @@
-"""Fault model of one link: what becomes of each frame is a function of the seed, the link and the frame's number.
+"""Fault model for links. A frame's fate depends only on the seed, the link and the frame's number.
 
-A core without I/O. The kernel and the processes decide when a frame arrives, so times do not replay. Which frames of a
-link are lost, doubled, held back or damaged does.
+This is a core without I/O. Which frames of a link are lost, duplicated, delayed or corrupted is reproducible. Arrival
+times are not, because they depend on the kernel and the processes.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from tests.hosts.shape import Pair, Shape, Weather
 
 SECOND_NS: Final = 1_000_000_000
 
-# What a home router queues; a frame that would wait longer is dropped, as there.
+# The queue of a typical home router. A frame that would wait longer is dropped.
 QUEUE_NS_MAX: Final = SECOND_NS // 2
 
-# A frame that takes longer than this because of its shape is counted as delayed.
+# A frame counts as delayed if traffic shaping holds it for longer than this.
 DELAYED_NS: Final = 1_000_000
 
 
 class Verdict(NamedTuple):
-    """What becomes of one frame.
+    """The fate of one frame.
 
     Attributes:
-        dues: when each copy arrives, in ns; none: it does not.
-        flipped: the bit that is to be flipped; None: none is.
-        words: what was done to it, for the capture; empty for nothing.
+        dues: the arrival time of each copy, in ns. Empty if the frame is dropped.
+        flipped: the bit to flip, or None.
+        words: describes the applied faults for the capture. Empty if there are none.
     """
 
     dues: tuple[int, ...]
@@ -45,13 +45,12 @@ class _Link:
 
 @dataclass(slots=True)
 class Decider:
-    """Decides about the frames of all links.
+    """Decides the fate of the frames on all links.
 
     Attributes:
-        seed: of all draws.
-        weather: what links do now.
-        counts: what really happened, by kind: seen, delivered, lost, cut, overflowed, delayed, duplicated, reordered,
-            corrupted.
+        seed: determines all random draws.
+        weather: the current faults of the links.
+        counts: frames by outcome: seen, delivered, lost, cut, overflowed, delayed, duplicated, reordered, corrupted.
     """
 
     seed: int
@@ -60,11 +59,11 @@ class Decider:
     _links: dict[Pair, _Link] = field(default_factory=dict)
 
     def decide(self, source: int, target: int, size_bytes: int, now_ns: int) -> Verdict:
-        """What becomes of a frame that a host has just sent to another."""
+        """Decides the fate of a frame that one host has just sent to another."""
         link = self._links.get((source, target))
         if link is None:
             link = self._links[source, target] = _Link(random.Random(f"{self.seed}:{source}:{target}"))
-        # As many draws for every frame, whatever becomes of it: what one fault does shifts no other.
+        # Draw the same number of values for every frame, so that one fault does not shift the draws of another.
         lost, doubled, held, hold, jitter, late, damaged, where = (link.rng.random() for _ in range(8))
         shape = self.weather.of(source, target)
         self.counts["seen"] += 1
@@ -103,7 +102,7 @@ class Decider:
 
     @staticmethod
     def _through_queue(link: _Link, shape: Shape, size_bytes: int, now_ns: int) -> int | None:
-        """When a frame has left the queue in front of the link; None if the queue is full."""
+        """Returns when a frame leaves the link's queue, or None if the queue is full."""
         if not shape.rate_bytes_s:
             return now_ns
         starts_ns = max(now_ns, link.free_ns)

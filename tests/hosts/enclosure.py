@@ -1,7 +1,7 @@
-"""Sandbox of the whole matrix: a network, a mount table and a process table of its own, so that nothing is left behind.
+"""Runs the test matrix in its own network, mount and PID namespaces, so that it leaves nothing behind.
 
-When the process that runs the matrix ends, in whatever way, the kernel ends all nodes with it, and removes the
-networks, devices and disks. Where namespaces are not allowed, the matrix runs without them and cleans up itself.
+However the matrix process ends, the kernel then kills all nodes and removes the networks, devices and disks. If
+namespaces are not allowed, the matrix runs without them and does its own cleanup.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _WAYS: Final = (("unshare", *_OWN), ("unshare", "--user", "--map-root-user", *_O
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grounds:
-    """What is allowed here.
+    """The capabilities of this machine.
 
     Attributes:
-        means: how hosts are kept apart.
+        means: how hosts are isolated.
         has_disks: whether small file systems can be mounted.
-        has_trace: whether system calls of a node can be made to fail.
-        notes: what is not, and what is done instead.
+        has_trace: whether a node's system calls can be made to fail.
+        notes: the missing capabilities and their fallbacks.
     """
 
     means: Means
@@ -43,7 +43,7 @@ class Grounds:
 
 
 def enclose(arguments: list[str]) -> None:
-    """Becomes the same program in an enclosure; returns if there is none to be had, or this is it."""
+    """Re-executes this program in new namespaces. Returns if that is not possible or has already happened."""
     if ENCLOSED in os.environ:
         return
     for way in _WAYS:
@@ -55,11 +55,7 @@ def enclose(arguments: list[str]) -> None:
 
 
 def survey(wanted: Means | None) -> Grounds:
-    """Finds out what is allowed, by trying.
-
-    Args:
-        wanted: use this; None: namespaces if possible.
-    """
+    """Probes the capabilities of this machine. `wanted` forces an isolation method; None prefers namespaces."""
     is_enclosed = ENCLOSED in os.environ
     notes = []
     if not is_enclosed:
@@ -92,7 +88,7 @@ def _problem_with_namespaces() -> str:
 
 
 def _can_mount() -> bool:
-    """In the enclosure only: what is mounted elsewhere might stay."""
+    """Only mounts inside the sandbox, because a mount outside it might be left behind."""
     with tempfile.TemporaryDirectory() as folder:
         if not _succeeds("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", folder):
             return False

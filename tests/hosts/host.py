@@ -1,4 +1,4 @@
-"""One virtual host: a real node in its own network, on a small disk of its own, and the faults of both."""
+"""A virtual host: a real node with its own network namespace and small disk, and the faults that can be injected."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from crdtmesh.trial.local_node import LocalNode
 from tests.hosts.planted import launcher
 from tests.hosts.wire import Wire
 
-# Enough for thousands of the runs here, and soon filled.
+# Large enough for thousands of test runs, and small enough to fill quickly.
 DISK_SIZE_BYTES: Final = 32 << 20
 
-# Until strace is attached to all threads it says so; on a loaded machine that takes a second.
+# Time for strace to report that it has attached to all threads, which takes a second on a loaded machine.
 ATTACH_TIMEOUT_S: Final = 15.0
 
-# Nine of them may start at once beside other work. Cells show what nodes promise, and not how fast a machine is.
+# Nine nodes may start at once on a busy machine, and the tests do not measure speed.
 START_TIMEOUT_S: Final = 120.0
 
-# A call of a node in order takes milliseconds; a machine that is busy with other things may hold it up for seconds.
+# A healthy node responds in milliseconds, but a busy machine may delay it for seconds.
 CALL_TIMEOUT_S: Final = 6.0
 
 CONNECTIONS: Final = 2
@@ -38,18 +38,18 @@ NO_VARIABLES: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class Host:
-    """A machine with one node.
+    """A virtual machine with one node.
 
     Args:
-        number: from 0.
-        folder: everything of it is kept there.
+        number: the host's index, from 0.
+        folder: holds all its files.
         wire: its network.
-        cluster: of the node.
-        settings: arguments that all nodes have: how many they are, and where certificates and keys lie.
-        has_disk: whether it gets a small file system of its own; else its disk is a folder.
-        bug: planted in the node; empty for none.
-        release: variables that make its node one of the first release, until it is updated; empty for one of today's.
-        start_timeout_s: how long its node may take to get ready.
+        cluster: the node's cluster name.
+        settings: arguments common to all nodes: the mesh size, and the paths of certificates and keys.
+        has_disk: whether it gets a small file system of its own instead of a plain folder.
+        bug: the bug to plant in the node, or empty.
+        release: variables that make the node run the first release until it is upgraded. Empty for the current version.
+        start_timeout_s: how long the node may take to become ready.
     """
 
     def __init__(
@@ -94,16 +94,16 @@ class Host:
 
     @property
     def client(self) -> Client:
-        """Connected to the node's Unix socket, which no weather reaches."""
+        """A client on the node's Unix socket, which network faults do not affect."""
         return self._clients[0]
 
     @property
     def client_of_crowd(self) -> Client:
-        """Another connection: who calls actors with little time gives up one on which a busy node is silent."""
+        """A separate connection for black-box clients, whose short timeouts drop the connection to a busy node."""
         return self._clients[1]
 
     async def close(self) -> None:
-        """Kills the node and forgets its disk."""
+        """Kills the node and discards its disk."""
         for client in self._clients:
             await client.__aexit__(None, None, None)
         await self.mend_syncs()
@@ -113,31 +113,31 @@ class Host:
                 _run("umount", "--lazy", str(self._disk))
         shutil.rmtree(self._disk, ignore_errors=True)
 
-    # --- what may befall it
+    # --- fault injection
 
     async def kill(self) -> None:
-        """SIGKILL."""
+        """Kills the node with SIGKILL."""
         await self.node.kill()
 
     def wipe_disk(self) -> None:
-        """Nothing is left of what the node had written; it is not running."""
+        """Deletes everything that the node has written. The node must not be running."""
         shutil.rmtree(self._disk / "d", ignore_errors=True)
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Pauses the node with SIGSTOP."""
         self.node.signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resumes the node with SIGCONT."""
         self.node.signal(signal.SIGCONT)
 
     async def restart(self) -> None:
-        """SIGTERM, and a start when the node has ended."""
+        """Stops the node with SIGTERM, and starts it again."""
         await self.node.stop()
         await self.node.start()
 
     async def update(self) -> None:
-        """The same, after which it is a node of today's."""
+        """Restarts the node with the current version."""
         await self.node.stop()
         former, self.node = self.node, self._make_node()
         self.node.grpc, self.node.gossip, self.node.links, self.node.http = (
@@ -146,23 +146,19 @@ class Host:
         await self.node.start()
 
     def fill_disk(self) -> str:
-        """No byte more fits: the file system is full, or the process may make no file longer.
-
-        Returns:
-            How that was done.
-        """
+        """Makes writes fail, by filling the file system or by limiting the file size. Returns which method was used."""
         if not self._has_disk:
             resource.prlimit(self.node.pid, resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
             return "RLIMIT_FSIZE 0"
         with (self._disk / "ballast").open("wb", buffering=0) as ballast, contextlib.suppress(OSError):
             while True:
                 ballast.write(bytes(1 << 16))
-        # What was left of a page's worth less than one write.
+        # Fill the remaining space, which is smaller than one write.
         free = os.statvfs(self._disk).f_bavail
         return f"tmpfs of {DISK_SIZE_BYTES >> 20} MiB, {free} blocks free"
 
     def free_disk(self) -> None:
-        """There is room again; the node has to be restarted to see it."""
+        """Frees the disk space. The node only notices after a restart."""
         (self._disk / "ballast").unlink(missing_ok=True)
 
     async def break_syncs(self) -> None:
@@ -187,11 +183,7 @@ class Host:
             raise RuntimeError(f"strace: {line.decode(errors='replace').strip()}")
 
     async def mend_syncs(self) -> int:
-        """Syncs work again.
-
-        Returns:
-            How many had failed.
-        """
+        """Lets syncs succeed again, and returns how many had failed."""
         process, self._tracer = self._tracer, None
         if process is None:
             return 0

@@ -1,7 +1,7 @@
-"""A new node gets many keys while its links are cut and its sender is killed; later all nodes still have all keys.
+"""A new node receives many keys despite partitions and a killed sender, and no node loses keys later.
 
-By hand, since it takes a quarter of an hour: `python -m tests.hosts --joining 400000`. Two hosts have the keys, and
-their indexes have forgotten them, so that the third one is handed whole shards. It is linked to the two in turn, and
+Run it manually, because it takes 15 minutes: `python -m tests.hosts --joining 400000`. Two hosts have the keys and have
+trimmed their indexes, so the third host needs shard transfers. It is linked to the two hosts alternately, and
 partitioned in between for longer than a link's idle timeout, so each shard transfer continues at the other host.
 """
 
@@ -26,20 +26,20 @@ HOSTS: Final = 3
 CUTS: Final = 5
 CUT_S: Final = 15.0
 COMPLETE_TIMEOUT_S: Final = 1_200.0
-# Audits compare a shard a minute at each node: what one of them carried on would show by then.
+# Each node audits one shard per minute, so damage that an audit spreads would show within this time.
 LATER_S: Final = 600.0
-# Less than a shard of 25,000 keys takes, so that each cut begins in the middle of the next one.
+# Shorter than the transfer of a shard of 25,000 keys, so that each partition interrupts the next shard.
 POLL_S: Final = 0.2
 
 
 class Joining:
-    """The two hosts with the keys, and the new one.
+    """The two hosts with the keys, and the new host.
 
     Args:
-        grounds: what is allowed here.
-        folder: everything is kept there.
-        keys: how many.
-        says: takes a line for each step.
+        grounds: the capabilities of this machine.
+        folder: holds all files.
+        keys: the number of keys.
+        says: receives a progress line for each step.
     """
 
     def __init__(self, grounds: Grounds, folder: Path, keys: int, says: Callable[[str], None]) -> None:
@@ -51,7 +51,7 @@ class Joining:
         self._hosts: list[Host] = []
 
     async def run(self) -> bool:
-        """The whole of it; whether all keys were on all nodes in the end."""
+        """Runs the scenario, and returns whether all nodes had all keys in the end."""
         await self._wire.start()
         try:
             names = [f"h{number}" for number in range(HOSTS)]
@@ -107,15 +107,14 @@ class Joining:
         await self._wire.become(Weather().cutting(pairs))
 
     async def _sent(self, host: Host) -> int:
-        """How many shards a host has handed over; the new one does not answer before it has all."""
+        """Returns how many shards a host has sent.
+
+        The new host cannot be asked, because it is silent until it has all.
+        """
         return (await host.client.status()).counters["replication.handover.sent"]
 
     async def _complete(self, hosts: list[Host] | tuple[Host, ...]) -> None:
-        """Waits until some hosts have all keys.
-
-        Raises:
-            TimeoutError: they did not in time.
-        """
+        """Waits until these hosts have all keys, or raises `TimeoutError`."""
         began_s = time.monotonic()
         async with asyncio.timeout(COMPLETE_TIMEOUT_S):
             while True:
@@ -143,7 +142,7 @@ class Joining:
 
 
 async def run(grounds: Grounds, keys: int, says: Callable[[str], None]) -> int:
-    """Runs it; the exit status."""
+    """Runs the scenario and returns the exit status."""
     with tempfile.TemporaryDirectory(prefix="hosts-joining-") as folder:
         is_well = await Joining(grounds, Path(folder), keys, says).run()
     says("ok" if is_well else "FAILED")

@@ -1,6 +1,6 @@
 """Kernel interfaces that Python has no function for: namespaces, TAP devices, addresses.
 
-No program is called, so an image without `ip` will do.
+No external program is called, so `ip` need not be installed.
 """
 
 from __future__ import annotations
@@ -69,19 +69,19 @@ def open_tap(name: str) -> int:
 
 
 def silence_ipv6() -> None:
-    """No IPv6 in this network namespace: its own chatter would be among what is counted."""
+    """Disables IPv6 in this network namespace, because its background traffic would distort the frame counts."""
     with contextlib.suppress(OSError):
         Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")
         Path("/proc/sys/net/ipv6/conf/default/disable_ipv6").write_text("1")
 
 
 def set_hardware_address(name: str, address: bytes) -> None:
-    """Before the device is up."""
+    """Sets a device's MAC address. Call this before bringing the device up."""
     _configure(_SIOCSIFHWADDR, name, struct.pack("=H6s8x", _ARPHRD_ETHER, address))
 
 
 def set_address(name: str, address: str, mask: str) -> None:
-    """An IPv4 address."""
+    """Sets a device's IPv4 address."""
     for request, value in ((_SIOCSIFADDR, address), (_SIOCSIFNETMASK, mask)):
         _configure(request, name, struct.pack("=HH4s8x", socket.AF_INET, 0, socket.inet_aton(value)))
 

@@ -1,7 +1,7 @@
-"""Actors in Go and TypeScript on real nodes: hosts of the SDKs, and clients in the same programs that call them.
+"""Runs the Go and TypeScript SDKs against real nodes. Each program is both an actor host and a client.
 
-The programs are those of the conformance suite, each beside a node of its own. All write to one opaque actor and count
-on one counter. What they were told is judged as that of other black-box clients.
+The programs come from the SDK conformance suite, and each connects to its own node. All of them write to one opaque
+actor and increment one counter. Their replies are checked like those of the other black-box clients.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ AGREE_TIMEOUT_S: Final = 60.0
 
 
 def build() -> None:
-    """Builds the programs if Go and npm are here; before the enclosure, which has no network to install packages by."""
+    """Builds the programs if Go and npm are installed. Runs before entering the sandbox, which has no network."""
     if PROGRAMS in os.environ or not (shutil.which("go") and shutil.which("npm")):
         return
     folder = Path(tempfile.mkdtemp(prefix="hosts-sdks-"))
@@ -54,7 +54,7 @@ def remove() -> None:
 
 
 class Languages:
-    """The programs of one cell, and what their clients were told."""
+    """The SDK programs of one cell, and the replies that their clients received."""
 
     def __init__(self, nodes: int) -> None:
         self.record = RealRecord(nodes=nodes)
@@ -65,7 +65,7 @@ class Languages:
         self._writers: list[asyncio.Task[None]] = []
 
     async def join(self, host: Host) -> None:
-        """Starts the next program beside a node, if there is one left, and its clients."""
+        """Starts the next program and its clients at a node, if any program is left."""
         folder = Path(os.environ[PROGRAMS])
         commands = [[str(folder / "program")], ["node", str(folder / "program.js")]]
         if len(self.hosts) == len(commands):
@@ -78,7 +78,7 @@ class Languages:
             self._writers.append(asyncio.create_task(self._write(program, host.name, number)))
 
     async def judge(self, hosts: list[Host]) -> list[str]:
-        """Ends the clients, and compares what they were told with what all nodes show; which promises were broken."""
+        """Stops the clients, compares their replies with the state of all nodes, and returns the broken guarantees."""
         self._is_over.set()
         expected = sum(await asyncio.gather(*self._counts))
         await asyncio.gather(*self._writers)
@@ -93,7 +93,7 @@ class Languages:
 
     @property
     def turns(self) -> int:
-        """How many were acknowledged, of both actors."""
+        """Returns the number of acknowledged calls to both actors."""
         written = sum(request.outcome is Outcome.OK for request in self.record.requests)
         return written + sum(task.result() for task in self._counts)
 
@@ -104,7 +104,7 @@ class Languages:
         await asyncio.gather(*(program.kill() for program in self._programs))
 
     async def _write(self, program: Program, node: str, number: int) -> None:
-        """One client: writes lines, each under an operation id until it knows the outcome."""
+        """Runs one client that writes lines, and retries each under its operation id until the outcome is known."""
         done = 0
         while not self._is_over.is_set():
             done += 1
@@ -128,19 +128,19 @@ class Languages:
         for _ in range(ATTEMPTS_MAX):
             found: dict[str, Any] = await program.ask({**call, "operation_id": request.operation_id})
             if "gives" in found:
-                # The answer to a repeat is not kept.
+                # A deduplicated call does not return the original result.
                 request.answer = found["gives"] and len(found["gives"])
                 request.outcome = Outcome.OK
                 return
             request.reason = f"{found['fails']['code']}: {found['fails']['message']}"
-            # An attempt that certainly did nothing says nothing of those before it.
+            # A `not_applied` outcome says nothing about earlier attempts.
             is_sure = found["fails"]["outcome"] == "not_applied" and request.outcome is not Outcome.UNKNOWN
             request.outcome = Outcome.FAILED if is_sure else Outcome.UNKNOWN
             await asyncio.sleep(THINK_S)
 
     @staticmethod
     async def _counted(host: Host, expected: int) -> Any:
-        """What a node shows of the counter, once that is enough or time is up."""
+        """Waits until a node's counter is high enough or time is up, and returns its value."""
         give_up_s = time.monotonic() + AGREE_TIMEOUT_S
         while True:
             entry = await host.client.state.get(SYSTEM, COUNTER)

@@ -1,4 +1,4 @@
-"""Test matrix as data: the number of hosts, the faults of their network, and what befalls the hosts."""
+"""The test matrix: each cell combines a number of hosts, a network fault and a host fault."""
 
 from __future__ import annotations
 
@@ -16,18 +16,19 @@ SIZES: Final = (3, 5, 9)
 
 @dataclass(frozen=True, slots=True)
 class NetworkFault:
-    """What a network does for the time of a cell.
+    """The network fault of a cell.
 
     Attributes:
-        does: the same in words.
-        shape: of every link.
-        seconds: for how long; more when what befalls a host takes longer.
-        cut: draws the links that are cut, or have a shape of their own, if any are.
-        turn_s: for how long they are cut, and then whole, before others are cut; None: the same are cut all the time.
-        shows: kinds of the switch's counts that can't be zero afterwards, or the fault was none.
-        sizes: numbers of hosts that it is tried with.
-        is_alone: whether nothing else befalls hosts meanwhile.
-        is_bearable: whether the mesh has to go on as in one room: nobody is taken for dead, and majorities answer.
+        does: a description.
+        shape: the faults of every link.
+        seconds: its duration, which is extended if the host fault takes longer.
+        cut: optionally draws the links that are partitioned or get their own shape.
+        turn_s: how long those links stay partitioned, and then healed, before others are drawn. With None, the same
+            links stay partitioned.
+        shows: the switch counters that must be positive afterwards, to prove that the fault occurred.
+        sizes: the mesh sizes that it is run with.
+        is_alone: whether it runs without any host fault.
+        is_bearable: whether the mesh must keep working normally: no node is declared dead, and quorums respond.
     """
 
     does: str
@@ -43,17 +44,16 @@ class NetworkFault:
 
 @dataclass(frozen=True, slots=True)
 class HostFault:
-    """What befalls one host, or all of them.
+    """A fault that hits one host or all hosts.
 
     Attributes:
-        name: of it.
-        does: the same in words.
-        seconds: how long a host stays so.
-        sizes: numbers of hosts that it is tried with.
-        hits_all: whether no host is spared.
-        is_rolling: whether an operator restarts all nodes, one after the other, in a network that is well.
-        is_update: whether nodes of the first release are replaced in this way.
-        has_sdks: whether actors in Go and TypeScript are there, too.
+        does: a description.
+        seconds: its duration.
+        sizes: the mesh sizes that it is run with.
+        hits_all: whether it hits every host.
+        is_rolling: whether it is a rolling restart on a healthy network.
+        is_update: whether that restart upgrades nodes of the first release.
+        has_sdks: whether actors in Go and TypeScript run too.
     """
 
     name: str
@@ -68,7 +68,7 @@ class HostFault:
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """One of the matrix; `seconds` is how long its faults last."""
+    """One cell of the test matrix. `seconds` is the duration of its faults."""
 
     size: int
     network: str
@@ -77,64 +77,64 @@ class Cell:
 
     @property
     def name(self) -> str:
-        """By which it is asked for, and found again."""
+        """The name that selects the cell and identifies its result."""
         return f"{self.size}-{self.network}-{self.process}"
 
     @property
     def is_connected(self) -> bool:
-        """Whether every host runs and can be reached by every other, however badly, for the time of the faults."""
+        """Whether all hosts keep running and stay reachable during the faults, even if over bad links."""
         is_running = not self.host_fault.hits_all and self.process not in {"kill", "pause", "wipe"}
         return is_running and (self.network_fault.cut is None or self.network_fault.is_bearable)
 
     @property
     def network_fault(self) -> NetworkFault:
-        """Of its network."""
+        """The cell's network fault."""
         return NETWORKS[self.network]
 
     @property
     def host_fault(self) -> HostFault:
-        """Of its hosts."""
+        """The cell's host fault."""
         return PROCESSES[self.process]
 
 
 def halves(size: int, rng: random.Random) -> tuple[Hosts, Hosts]:
-    """Two groups, the second one larger where they can't be equal."""
+    """Splits the hosts into two groups. With an odd number, the second group is larger."""
     order = rng.sample(range(size), size)
     return frozenset(order[: size // 2]), frozenset(order[size // 2 :])
 
 
 def split(size: int, rng: random.Random) -> Weather:
-    """Neither half reaches the other."""
+    """Partitions the mesh into two halves."""
     return Weather().cutting(between(*halves(size, rng)))
 
 
 def sites(size: int, rng: random.Random) -> Weather:
-    """Two halves, each with a network of its own, and a line of the internet between them."""
+    """Places the two halves at separate sites, connected by an internet link."""
     line = Shape(delay_s=0.150, jitter_s=0.010, loss=0.02)
     return Weather(links=dict.fromkeys(sorted(between(*halves(size, rng))), line))
 
 
 def one_way(size: int, rng: random.Random) -> Weather:
-    """One host hears all others; half of them, one at least, do not hear it."""
+    """One host receives from all others, but half of them (at least one) receive nothing from it."""
     silent, *others = rng.sample(range(size), size)
     return Weather().cutting(from_to(frozenset({silent}), frozenset(others[: max(1, (size - 1) // 2)])))
 
 
 def bridge(size: int, rng: random.Random) -> Weather:
-    """Two halves that reach each other by one host only, which reaches all."""
+    """Partitions the mesh into two halves, except for one host that reaches both."""
     order = rng.sample(range(size), size)
     middle = (size - 1) // 2
     return Weather().cutting(between(frozenset(order[:middle]), frozenset(order[middle:-1])))
 
 
 def single(size: int, rng: random.Random) -> Weather:
-    """One host and all others do not reach each other."""
+    """Partitions one host from all others."""
     alone = frozenset({rng.randrange(size)})
     return Weather().cutting(between(alone, frozenset(range(size)) - alone))
 
 
 def full(size: int, _: random.Random) -> Weather:
-    """Nobody reaches anybody."""
+    """Partitions every host from every other."""
     return Weather().cutting(frozenset((a, b) for a in range(size) for b in range(size) if a != b))
 
 
@@ -145,7 +145,7 @@ def ring(size: int, rng: random.Random) -> Weather:
     return Weather().cutting(frozenset(pairs))
 
 
-# Until the others have declared a host dead, and have gone on with its actors for a while.
+# Long enough for the other nodes to declare a host dead and run its actors for a while.
 TAKE_OVER_S: Final = 10.0
 
 NETWORKS: Final[dict[str, NetworkFault]] = {
@@ -269,7 +269,7 @@ BRIEF_SECONDS: Final = 6.0
 
 
 def whole() -> Iterator[Cell]:
-    """All cells, in the order in which they run: those that share a mesh one after the other."""
+    """Returns all cells in execution order. Cells that share a mesh are adjacent."""
     for size in SIZES:
         pairs = [(network, process) for network in NETWORKS for process in PROCESSES if _go(size, network, process)]
         for network, process in sorted(pairs, key=lambda pair: PROCESSES[pair[1]].is_rolling):
@@ -279,7 +279,7 @@ def whole() -> Iterator[Cell]:
 
 
 def _go(size: int, network: str, process: str) -> bool:
-    """Whether a network and what befalls hosts are tried together."""
+    """Returns whether the matrix combines this network fault with this host fault."""
     network_fault, host_fault = NETWORKS[network], PROCESSES[process]
     if size not in network_fault.sizes or size not in host_fault.sizes:
         return False
@@ -287,7 +287,9 @@ def _go(size: int, network: str, process: str) -> bool:
 
 
 def brief() -> Iterator[Cell]:
-    """Some cells, with short faults: all that befalls one host, and most networks that are tried with it."""
+    """Returns a subset with short faults: every single-host fault, and most network faults that are
+    combined with one.
+    """
     for cell in whole():
         if cell.name in BRIEF:
             yield Cell(cell.size, cell.network, cell.process, BRIEF_SECONDS)

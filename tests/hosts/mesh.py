@@ -21,7 +21,7 @@ from tests.hosts.trust import make_identity
 from tests.hosts.wire import Means, Wire
 from tests.hosts.witnesses import Holding
 
-# Nine processes that have just imported everything at once, on two cores that others use too.
+# Allows for nine processes that import everything at once on two shared cores.
 MEET_TIMEOUT_S: Final = 90.0
 POLL_S: Final = 0.1
 QUIET_TIMEOUT_S: Final = 5.0
@@ -32,11 +32,11 @@ CALLS: Final = "calls.jsonl"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Agreement:
-    """How a mesh came together again; seconds since the question, None: not in time.
+    """The time that a mesh took to converge, in seconds, or None on timeout.
 
     Attributes:
-        data_s: until all nodes had equal bytes of the system, and nothing waited on their links.
-        members_s: until each node took all nodes for alive.
+        data_s: until all nodes had identical bytes for the system, and their links were idle.
+        members_s: until each node considered all nodes alive.
     """
 
     data_s: float | None
@@ -44,16 +44,16 @@ class Agreement:
 
 
 class Mesh:
-    """All hosts and what joins them.
+    """All hosts and their network.
 
     Args:
-        size: how many hosts.
-        folder: everything of them is kept there.
-        means: how they are kept apart.
-        seed: of what happens to their frames.
-        has_disks: whether each gets a small file system of its own.
-        bug: planted in all nodes; empty for none.
-        release: the commit that its nodes run until each is updated; empty for this checkout.
+        size: the number of hosts.
+        folder: holds all their files.
+        means: how the hosts are isolated.
+        seed: determines the network faults.
+        has_disks: whether each host gets a small file system of its own.
+        bug: the bug to plant in all nodes, or empty.
+        release: the commit that the nodes run until they are upgraded. Empty for this checkout.
         application: the arguments that give a node its actors.
     """
 
@@ -81,19 +81,15 @@ class Mesh:
         self._cluster = f"hosts-{secrets.token_hex(4)}"
 
     async def start(self) -> float:
-        """Starts everything.
+        """Starts all hosts, and returns the seconds until all nodes found each other.
 
-        Returns:
-            Seconds until each node had found all others.
-
-        Raises:
-            RuntimeError: they did not in time.
+        Raises `RuntimeError` on timeout.
         """
         started_s = time.monotonic()
         await self.wire.start()
         names = [f"h{number}" for number in range(self._size)]
         trust = await make_identity(self.folder / "identity", self._cluster, names)
-        # Without their number a host that lost its disk is a majority of one until it has found the others.
+        # Without `--expected-nodes`, a host that lost its disk would be a majority of one until it finds the others.
         settings = ("--expected-nodes", str(self._size), *self._application, *trust)
         release = released(self.folder / "release", self._release) if self._release else NO_VARIABLES
         for number in range(self._size):
@@ -113,15 +109,15 @@ class Mesh:
 
     @property
     def clients(self) -> dict[str, Client]:
-        """Of all nodes, by name."""
+        """The clients of all nodes, by node name."""
         return {host.name: host.client for host in self.hosts}
 
     async def become(self, weather: Weather) -> None:
-        """From now on links are so."""
+        """Applies these network conditions to the links."""
         await self.wire.become(weather)
 
     async def agree(self, system: str, timeout_s: float) -> Agreement:
-        """Waits until all nodes hold the same and know each other."""
+        """Waits until all nodes have converged and know each other."""
         started_s = time.monotonic()
 
         async def timed(check: Callable[[], Awaitable[bool]]) -> float | None:
@@ -131,36 +127,27 @@ class Mesh:
         return Agreement(data_s=data_s, members_s=members_s)
 
     async def meet(self) -> None:
-        """Waits until each node takes all others for alive.
-
-        Raises:
-            RuntimeError: it did not in time.
-        """
+        """Waits until each node considers all others alive. Raises `RuntimeError` on timeout."""
         if not await _within(MEET_TIMEOUT_S, self._all_alive):
             seen = "; ".join(await asyncio.gather(*(_seen_by(host) for host in self.hosts)))
             raise RuntimeError(f"{self._size} hosts did not find each other in {MEET_TIMEOUT_S:.0f} s: {seen}")
 
     async def link(self) -> None:
-        """Waits until each node is linked to all others, as an operator does before the next node is stopped.
+        """Waits until each node is linked to all others, as an operator does before stopping the next node.
 
-        Raises:
-            RuntimeError: it was not in time.
+        Raises `RuntimeError` on timeout.
         """
         await self.meet()
         if not await _within(MEET_TIMEOUT_S, self._all_linked):
             raise RuntimeError(f"{self._size} hosts were not linked again in {MEET_TIMEOUT_S:.0f} s")
 
     async def outgrow(self) -> None:
-        """Waits until no node names a voter of an older version.
-
-        Raises:
-            RuntimeError: one still did after a while.
-        """
+        """Waits until no node reports a voter of an older version. Raises `RuntimeError` on timeout."""
         if not await _within(MEET_TIMEOUT_S, self._none_older):
             raise RuntimeError(f"a node still waits for an older one after {MEET_TIMEOUT_S:.0f} s")
 
     async def holdings(self, system: str) -> list[Holding]:
-        """What each node holds of a system."""
+        """Returns each node's state of a system."""
         return list(await asyncio.gather(*(_holding(host, system) for host in self.hosts)))
 
     async def deaths(self, *, without: Host | None) -> int:
@@ -169,7 +156,7 @@ class Mesh:
         return sum(status.counters.get("gossip.member.died", 0) for status in found)
 
     async def alarms(self) -> dict[str, int]:
-        """What nodes reported that an operator should look at, by kind; since their starts."""
+        """Returns the alarms that nodes have raised since they started, by kind."""
         found: dict[str, int] = {}
         for host in self.hosts:
             for name, count in (await host.client.status()).counters.items():
@@ -200,7 +187,7 @@ class Mesh:
 
 
 async def _seen_by(host: Host) -> str:
-    """The members as a node knows them, or why it does not tell."""
+    """Returns a node's view of the members, or the reason why it does not respond."""
     try:
         table = await host.client.members()
     except CallError as error:
@@ -212,7 +199,7 @@ async def _holding(host: Host, system: str) -> Holding:
     async def nothing_waits() -> bool:
         return not any(peer.queued_bytes for peer in (await host.client.status()).peers)
 
-    # Nodes compare notes all the time: something on its way at one instant is not something that stays.
+    # Anti-entropy runs all the time, so poll: a message in flight at one instant is not a stuck message.
     is_quiet = await _within(QUIET_TIMEOUT_S, nothing_waits)
     status = await host.client.status(digests=True)
     digest = next((item.digest for item in status.systems if item.system == system), "")
@@ -237,5 +224,5 @@ async def _within(timeout_s: float, check: Callable[[], Awaitable[bool]]) -> boo
 
 
 def logs_of(hosts: Sequence[Host]) -> list[Path]:
-    """The files that nodes wrote to."""
+    """Returns the nodes' log files."""
     return [host.node.log_path for host in hosts if host.node.log_path.exists()]

@@ -10,7 +10,7 @@ import struct
 from pathlib import Path
 from typing import Final
 
-# A cell of nine hosts carries a few megabytes; what is beyond this is a storm, and its beginning tells as much.
+# A cell with nine hosts sends a few megabytes. More traffic is a storm, and its beginning is enough to debug it.
 CAPTURE_SIZE_BYTES_MAX: Final = 64 << 20
 SNAP_SIZE_BYTES: Final = 512
 
@@ -26,7 +26,7 @@ _NANOSECONDS: Final = b"\x09"
 
 
 class Capture:
-    """One file, open for writing; buffered, so it is whole once it is closed."""
+    """A capture file. Writes are buffered, so the file is only complete after `close`."""
 
     def __init__(self, path: Path, *, link_type: int = LINK_TYPE_ETHERNET) -> None:
         self._file = path.open("wb")
@@ -37,12 +37,12 @@ class Capture:
         self._write(_INTERFACE, header + _options([(_OPTION_RESOLUTION, _NANOSECONDS)]))
 
     def add(self, frame: bytes, comment: str, wall_ns: int) -> None:
-        """One frame, unless the file is as large as it may get.
+        """Appends a frame, unless the file has reached its size limit.
 
         Args:
-            frame: as it was sent.
-            comment: what became of it.
-            wall_ns: when, in ns since 1970.
+            frame: the frame as it was sent.
+            comment: what happened to the frame.
+            wall_ns: its time, in ns since 1970.
         """
         if self._size_bytes >= CAPTURE_SIZE_BYTES_MAX:
             return
@@ -52,7 +52,7 @@ class Capture:
         self._write(_PACKET, header + _padded(kept) + _options([(_OPTION_COMMENT, comment.encode())]))
 
     def close(self) -> None:
-        """Writes what is left."""
+        """Flushes and closes the file."""
         self._file.close()
 
     def _write(self, kind: int, body: bytes) -> None:

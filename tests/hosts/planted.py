@@ -1,7 +1,6 @@
-"""The command `python -m tests.hosts.planted BUG COMMAND`: a node with one of the simulator's planted bugs in it.
+"""`python -m tests.hosts.planted BUG COMMAND`: runs a node with one of the simulator's planted bugs.
 
-It stands in front of a node's command line, plants the bug, and then runs that node. Cells of the matrix must fail with
-it.
+This launcher is prefixed to a node's command line. The test matrix must detect the bug.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ BUGS: Final = {planted.plant.__name__: planted.plant for planted in PLANTED}
 
 
 def launcher(bug: str) -> tuple[str, ...]:
-    """What stands in front of the node's command; nothing without a bug."""
+    """Returns the prefix for the node's command line, which is empty without a bug."""
     return (sys.executable, "-m", "tests.hosts.planted", bug) if bug else ()
 
 
 def main() -> None:
-    """Becomes the node."""
+    """Plants the bug and runs the node in this process."""
     bug, _python, _flag, _module, *arguments = sys.argv[1:]
     BUGS[bug](Patch())
     sys.argv[1:] = arguments

@@ -1,10 +1,10 @@
-"""Loopback proxies that join hosts where namespaces are not allowed; same orders and answers as the switch.
+"""Loopback proxies that connect hosts if namespaces are not allowed. They take the same commands as the switch.
 
-Host n listens on 127.78.0.n and is known to the others by 127.78.1.n, where its proxy listens. A datagram is sent from
-the sender's own proxy, so its receiver answers there; who opened a connection is found by the kernel's tables.
+Host n listens on 127.78.0.n, and other hosts reach it through its proxy on 127.78.1.n. A datagram is sent from the
+sender's own proxy, so that the receiver responds there. The origin of a connection is looked up in the kernel's tables.
 
-A stream can't lose a part of itself: what would be lost, doubled or damaged on a cable comes late instead, by the
-pause that TCP makes before it sends again. Multicast does not pass.
+A stream cannot lose bytes, so loss, duplication and corruption are modelled as TCP's retransmission delay. Multicast is
+not forwarded.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ GOSSIP_PORT: Final = 7946
 LINK_PORT: Final = 7947
 CHUNK_SIZE_BYTES: Final = 16 << 10
 
-# Linux's least time before TCP sends again.
+# The minimum TCP retransmission timeout on Linux.
 RESEND_NS: Final = SECOND_NS // 5
 
-# How often a stream that is cut looks whether it still is.
+# How often a partitioned stream checks whether the partition has healed.
 CUT_POLL_S: Final = 0.05
 
 Address = tuple[str, int]
@@ -49,7 +49,7 @@ def outer_address(number: int) -> str:
 
 
 class Proxies:
-    """All proxies, and what is on its way."""
+    """All proxies and the traffic in flight."""
 
     def __init__(self, hosts: int, seed: int) -> None:
         self._hosts = hosts
@@ -71,7 +71,7 @@ class Proxies:
                 await asyncio.start_server(self._acceptor(number, port), address, port)
 
     def obey(self, order: dict[str, Any]) -> dict[str, Any]:
-        """One order of the other side."""
+        """Executes one command from the controller."""
         if "weather" in order:
             self._decider.weather = Weather.from_json(order["weather"])
         if "capture" in order:
@@ -84,7 +84,7 @@ class Proxies:
         return dict(self._decider.counts)
 
     def datagram(self, target: int, data: bytes, sender: Address) -> None:
-        """One that a host sent to the proxy of another."""
+        """Forwards a datagram that a host sent to another host's proxy."""
         source = _number_of(sender[0])
         if source is None:
             return
@@ -119,7 +119,7 @@ class Proxies:
         return accept
 
     async def _pour(self, source: int, target: int, origin: asyncio.StreamReader, goal: asyncio.StreamWriter) -> None:
-        """One direction of a connection, until it ends."""
+        """Forwards one direction of a connection until it ends."""
         with contextlib.suppress(OSError):
             while data := await origin.read(CHUNK_SIZE_BYTES):
                 await self._wait_for(source, target, data)
@@ -165,7 +165,7 @@ def _number_of(address: str) -> int | None:
 
 
 def owner_of(peer: Address) -> int | None:
-    """The number of the host whose process has this end of a connection, found by what its command line says.
+    """Returns the number of the host that owns this end of a connection, based on the process's command line.
 
     A node's outgoing connections come from 127.0.0.1 whichever address it listens on.
     """
@@ -183,7 +183,7 @@ def owner_of(peer: Address) -> int | None:
 
 
 def _bound_to(arguments: list[str]) -> int | None:
-    """The host that a command line names; the last one counts, as for the node."""
+    """Returns the host that a command line binds to. The last option wins, as it does for the node."""
     values = [value for flag, value in itertools.pairwise(arguments) if flag == "--bind"]
     return _number_of(values[-1]) if values else None
 
@@ -201,7 +201,7 @@ def _inode_of(peer: Address) -> str | None:
 async def _serve() -> None:
     hosts, seed = map(int, sys.argv[1:3])
     with contextlib.suppress(OSError):
-        bring_up("lo")  # a fresh network namespace begins without
+        bring_up("lo")  # loopback is down in a new network namespace
     proxies = Proxies(hosts, seed)
     await proxies.start()
     print(json.dumps({"namespaces": []}), flush=True)

@@ -7,12 +7,9 @@ import struct
 
 
 def datagram(source: str, target: str, data: bytes, *, port: int = 7946) -> bytes:
-    """An IPv4 packet; no checksums, which readers take for left to the hardware.
+    """Builds an IPv4 packet without checksums, which capture tools treat as checksum offloading.
 
-    Args:
-        source, target: addresses.
-        data: at most 65,507 bytes; what is longer is cut.
-        port: on both sides.
+    `data` is truncated to 65,507 bytes, and `port` is used for both source and target.
     """
     kept = data[:65_507]
     transport = struct.pack(">HHHH", port, port, len(kept) + 8, 0)

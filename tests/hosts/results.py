@@ -1,4 +1,4 @@
-"""File of results, one line of JSON for each cell, so that an interrupted run goes on where it stopped."""
+"""The results file, with one JSON line per cell, which lets an interrupted run resume."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.hosts.trial import Verdict
 
 @functools.cache
 def commit() -> str:
-    """What is checked out, with a plus if files differ from it; "unknown" outside a repository."""
+    """Returns the current commit, with a plus if files are modified, or "unknown" outside a repository."""
     found = subprocess.run(
         ["git", "describe", "--always", "--dirty=+", "--exclude=*"], capture_output=True, text=True, check=False
     )
@@ -21,13 +21,13 @@ def commit() -> str:
 
 
 class Results:
-    """A file of them, or none."""
+    """An optional results file."""
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
 
     def read(self) -> list[dict[str, Any]]:
-        """All lines, the last of each cell; a line that was cut off is passed over."""
+        """Returns the last result of each cell. A truncated line is skipped."""
         if self._path is None or not self._path.exists():
             return []
         found: dict[str, dict[str, Any]] = {}
@@ -44,7 +44,7 @@ class Results:
         return {result["cell"] for result in self.read() if result["commit"] == commit() and not result["broken"]}
 
     def add(self, verdict: Verdict) -> None:
-        """One more."""
+        """Appends a result."""
         if self._path is not None:
             with self._path.open("a") as lines:
                 lines.write(json.dumps({"commit": commit(), **verdict.to_json()}) + "\n")

@@ -25,16 +25,16 @@ FAILED: Final = "failed-"
 
 
 class Runner:
-    """Runs cells, tells of each, and keeps what shows why one failed.
+    """Runs cells, reports each result, and keeps the evidence of failed cells.
 
     Args:
-        grounds: what is allowed here.
-        folder: logs and captures of cells that fail stay in it.
-        seed: of all that is drawn.
-        results: what was run before, and where to write to.
-        budget_s: no cell begins after so many seconds; 0 for no limit.
-        says: takes a line for each cell.
-        bug: planted in all nodes; empty for none.
+        grounds: the capabilities of this machine.
+        folder: keeps the logs and captures of failed cells.
+        seed: determines all random draws.
+        results: holds earlier results and receives new ones.
+        budget_s: no cell starts after this many seconds. 0 means no limit.
+        says: receives a line for each cell.
+        bug: the bug to plant in all nodes, or empty.
         crowd: the black-box clients of each cell.
 
     Attributes:
@@ -71,7 +71,7 @@ class Runner:
         self._left_out: list[str] = []
 
     async def run(self, cells: Sequence[Cell]) -> None:
-        """All of them, but those that passed before and those that are not possible here."""
+        """Runs all cells, except those that have already passed or cannot run on this machine."""
         passed = self._results.passed()
         for number, cell in enumerate(cells, 1):
             self._place = f"{number} of {len(cells)}: " if len(cells) > 1 else ""
@@ -88,7 +88,7 @@ class Runner:
                 await self._one(cell)
 
     async def close(self) -> None:
-        """Ends what runs; the folder stays if a cell failed."""
+        """Stops the mesh. The folder is kept if a cell failed."""
         if self._mesh is not None:
             await self._mesh.close()
             self._mesh = None
@@ -97,7 +97,7 @@ class Runner:
             shutil.rmtree(self._folder, ignore_errors=True)
 
     def summary(self) -> dict[str, Any]:
-        """The run as a whole."""
+        """Returns a summary of the run."""
         done = self._verdicts
         times = {
             name: sorted(
@@ -140,7 +140,7 @@ class Runner:
             mesh = await self._mesh_for(cell)
             await mesh.wire.capture(self._folder / CAPTURE)
             verdict = await Trial(mesh, cell, self._seed, self._crowd).run()
-        except Exception as error:  # whatever fails is this cell's failure; the next has a new mesh
+        except Exception as error:  # any error fails this cell, and the next cell gets a new mesh
             broken = f"{type(error).__name__}: {error}"
             verdict = Verdict(cell=cell.name, seed=self._seed, means=self._grounds.means, broken=(broken,))
         if verdict.broken:
@@ -154,7 +154,7 @@ class Runner:
 
     async def _mesh_for(self, cell: Cell) -> Mesh:
         fault, grounds = cell.host_fault, self._grounds
-        # A node that is stopped on a tmpfs counts no more until it is back: its data might go with it.
+        # A node on a tmpfs stops counting toward quorum while it is stopped, because its data might be lost.
         kind = cell.size, grounds.has_disks and not fault.is_rolling, fault.is_update
         if self._mesh is None or self._mesh_kind != kind:
             await self._drop_mesh()
@@ -165,7 +165,7 @@ class Runner:
                 cell.size, folder, means=grounds.means, seed=self._seed, has_disks=kind[1], bug=self._bug,
                 release=RELEASE if fault.is_update else "",
             )  # fmt: skip
-            # After the cell its nodes are of today.
+            # After this cell, the nodes run the current version.
             self._mesh_kind = *kind[:2], False
             took_s = await self._mesh.start()
             self._says(f"{cell.size} hosts, joined by {grounds.means}, found each other in {took_s:.1f} s")
@@ -178,7 +178,7 @@ class Runner:
             self._mesh = None
 
     async def _keep(self, cell: Cell) -> None:
-        """The capture, the calls and all logs of a cell that failed."""
+        """Saves the capture, the calls and all logs of a failed cell."""
         assert self._mesh is not None
         with contextlib.suppress(RuntimeError, OSError):  # the process that writes it may be what failed
             await self._mesh.wire.capture(None)
@@ -191,7 +191,7 @@ class Runner:
 
 
 def line_of(verdict: Verdict) -> str:
-    """What is printed of a cell."""
+    """Formats a cell's result as one line."""
     happened = " ".join(f"{kind}={number}" for kind, number in verdict.network.items())
     befell = f"; {verdict.victim}: {verdict.befell}" if verdict.victim else ""
     restart = f", restarted in {verdict.restart_s} s" if verdict.restart_s is not None else ""

@@ -1,4 +1,4 @@
-"""Faults of links as values: the same for every link, or link by link. They travel to the switch as JSON."""
+"""Data types that describe link faults, for all links or per link. They are sent to the switch as JSON."""
 
 from __future__ import annotations
 
@@ -13,20 +13,18 @@ Pair = tuple[int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
-    """What happens to frames of one link.
+    """The faults of one link.
 
     Attributes:
-        loss: share of frames that vanish.
-        duplication: share that arrives twice.
-        reordering: share that is held back up to `hold_s`, so that later ones overtake it; others keep their order.
-        hold_s: in seconds.
-        delay_s: of every frame, in seconds.
-        jitter_s: at most so much more, evenly drawn.
-        tail: share that takes `tail_s` more.
-        tail_s: in seconds.
-        corruption: share with one bit flipped.
-        rate_bytes_s: how much the link carries; 0 for no limit.
-        is_cut: nothing passes.
+        loss: the fraction of frames that are dropped.
+        duplication: the fraction that arrives twice.
+        reordering: the fraction that is held for up to `hold_s` seconds, so that later frames overtake it.
+        delay_s: the delay of every frame.
+        jitter_s: the maximum of an additional, uniformly drawn delay.
+        tail: the fraction that is delayed by a further `tail_s` seconds.
+        corruption: the fraction with one flipped bit.
+        rate_bytes_s: the bandwidth, or 0 for no limit.
+        is_cut: whether the link is partitioned.
     """
 
     loss: float = 0.0
@@ -56,11 +54,11 @@ CUT = Shape(is_cut=True)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Weather:
-    """The shapes of all links at one time.
+    """The faults of all links at one time.
 
     Attributes:
-        everywhere: of each link that has no shape of its own.
-        links: shapes of single links.
+        everywhere: the default shape of a link.
+        links: overrides for single links.
     """
 
     everywhere: Shape = CLEAR
@@ -71,11 +69,11 @@ class Weather:
         return self.links.get((source, target), self.everywhere)
 
     def cutting(self, pairs: frozenset[Pair]) -> Weather:
-        """The same with some links cut."""
+        """Returns a copy in which these links are partitioned."""
         return Weather(everywhere=self.everywhere, links={**self.links, **dict.fromkeys(sorted(pairs), CUT)})
 
     def to_json(self) -> dict[str, Any]:
-        """For the pipe to the switch."""
+        """Encodes the value for the pipe to the switch."""
         return {
             "everywhere": dataclasses.asdict(self.everywhere),
             "links": [[*pair, dataclasses.asdict(shape)] for pair, shape in sorted(self.links.items())],
@@ -83,7 +81,7 @@ class Weather:
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Weather:
-        """The reverse."""
+        """Decodes the result of `to_json`."""
         links = {(source, target): Shape(**shape) for source, target, shape in data["links"]}
         return cls(everywhere=Shape(**data["everywhere"]), links=links)
 

@@ -1,8 +1,8 @@
-"""Switch between the hosts, a process of its own: a network namespace with a TAP device for each host.
+"""The network switch between the hosts: a separate process with a network namespace and a TAP device per host.
 
-It passes every frame on, or drops, delays or damages it, as the weather of the moment says. It obeys lines of JSON on
-standard input and answers each with one on standard output. When its input ends it ends, and the devices go with it.
-`wire.Wire` is its other side.
+It forwards, drops, delays or corrupts each frame according to the current `Weather` (the faults of all links). It reads
+JSON commands from standard input and answers each on standard output. It exits when its input ends, which removes the
+devices. `wire.Wire` controls it.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Switch:
         self._numbers = {tap: number for number, tap in enumerate(self._taps)}
 
     def run(self) -> None:
-        """Until standard input ends."""
+        """Forwards frames until standard input ends."""
         orders = sys.stdin.fileno()
         pending = b""
         while True:
@@ -90,7 +90,7 @@ class Switch:
                 self._send(source, target, frame)
 
     def _targets(self, source: int, frame: bytes) -> list[int]:
-        """Of a frame for one host, that host; of a broadcast or multicast frame, all others."""
+        """Returns a frame's recipients: one host for unicast, and all other hosts for broadcast or multicast."""
         if frame[0] & 1:
             return [number for number in range(len(self._taps)) if number != source]
         number = frame[5] - 1
@@ -128,7 +128,7 @@ def _hardware_address(number: int) -> bytes:
 
 
 def _plug_in(number: int) -> int:
-    """A device in this, new, network namespace, with its address."""
+    """Creates a device with its address in the current, new network namespace."""
     silence_ipv6()
     tap = open_tap(DEVICE)
     set_hardware_address(DEVICE, _hardware_address(number))

@@ -1,4 +1,4 @@
-"""Markdown tables of results: one row for each cell, and how long meshes took to agree."""
+"""Renders results as Markdown tables: one row per cell, and the times to converge."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.hosts.matrix import NETWORKS, PROCESSES
 
 Result = Mapping[str, Any]
 
-# After a rolling restart nothing is left to agree on.
+# A rolling restart leaves nothing to converge.
 _STRUCK: Final = [name for name, fault in PROCESSES.items() if not fault.is_rolling]
 
 HEAD: Final = (
@@ -22,12 +22,12 @@ _CHANGED: Final = ("delayed", "duplicated", "reordered", "corrupted")
 
 
 def table(results: Sequence[Result]) -> str:
-    """One row for each cell."""
+    """Renders a table with one row per cell."""
     return "\n".join([HEAD, *(_row(result) for result in results)])
 
 
 def times(results: Sequence[Result]) -> str:
-    """Median and maximum of the time until bytes were equal: networks down, what befell a host across."""
+    """Renders the median and maximum time to converge, with network faults as rows and host faults as columns."""
     by_kind: dict[tuple[str, str], list[float]] = {}
     for result in results:
         _, network, process = result["cell"].split("-")
@@ -40,7 +40,7 @@ def times(results: Sequence[Result]) -> str:
 
 
 def totals(results: Sequence[Result]) -> str:
-    """The whole in one sentence."""
+    """Summarizes all results in one sentence."""
     sums = {name: sum(result[name] for result in results) for name in ("calls", "acknowledged", "unknown", "lost")}
     frames = sum(result["network"].get("seen", 0) for result in results)
     dropped = sum(result["network"].get(kind, 0) for result in results for kind in _DROPPED)

@@ -22,47 +22,46 @@ from tests.hosts.mesh import CALLS, Agreement, Mesh
 from tests.hosts.shape import Weather
 from tests.hosts.witnesses import judge, not_held_up
 
-# Some wait for a node that is gone while the others go on.
+# Enough clients that some keep working while others wait for a dead node.
 CLIENTS: Final = 6
 
-# Before the faults, so that there is something to lose.
+# Time without faults at the start, so that there is data to lose.
 CALM_S: Final = 1.0
 
 # Far beyond what a healthy mesh takes on a loaded machine; a cell that needs longer has failed.
 AGREE_TIMEOUT_S: Final = 60.0
 
-# Some commits of a loaded node: when it is hit, some calls of the burst are answered, some are in flight.
+# A few commits long, so that some calls of the burst are acknowledged and some are in flight at the fault.
 BURST_LEAD_S: Final = 0.02
 
-# Clients go on for so long when all nodes were replaced: voters of this version then work in a way of their own.
+# How long clients continue after all nodes are upgraded, because the voters then switch to the new protocol.
 AFTERWARDS_S: Final = 10.0
 
-# When in a cell's faulty time its host is hit, as a share of it.
+# When the host fault starts, as a fraction of the cell's fault duration.
 FAULT_AT: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """What one cell gave.
+    """The result of one cell.
 
     Attributes:
-        cell: its name.
-        seed: of everything drawn.
-        means: how hosts were kept apart.
-        victim: the host that something befell; empty for none.
-        befell: what really happened to it.
-        network: what really happened to frames, by kind.
-        calls: updates and reads.
-        asked: calls of black-box clients, which are judged by their answers.
-        acknowledged, failed, unknown: updates by what clients were told.
-        lost: acknowledged updates that are gone.
-        deaths: how often a node that nothing befell declared another one dead during the faults.
-        false_deaths: likewise, where every host ran and could be reached all the time, so that each is a mistake; None:
-            they did not.
-        converged_s: from the end of the faults until equal bytes everywhere; None: not in time.
-        members_s: likewise, until each node took all others for alive.
-        restart_s: how long the victim took to start again; None: it was not started again.
-        broken: broken promises.
+        cell: the cell's name.
+        seed: the seed of all random draws.
+        means: how hosts were isolated.
+        victim: the host that the host fault hit, or empty.
+        befell: what actually happened to that host.
+        network: frame counts by outcome.
+        calls: the number of updates and reads.
+        asked: the number of calls by black-box clients.
+        acknowledged, failed, unknown: updates by the outcome that clients saw.
+        lost: acknowledged updates that are missing.
+        deaths: how often a node other than the victim declared another node dead during the faults.
+        false_deaths: the same count if all hosts stayed up and reachable, so that each is a mistake. Otherwise None.
+        converged_s: time from the end of the faults until all nodes had identical bytes, or None on timeout.
+        members_s: the same, until each node considered all others alive.
+        restart_s: how long the victim took to restart, or None if it was not restarted.
+        broken: the violated guarantees.
     """
 
     cell: str
@@ -85,13 +84,13 @@ class Verdict:
     broken: tuple[str, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """One line of a report."""
+        """Converts the result to one JSON line of the report."""
         return asdict(self)
 
 
 @dataclass(slots=True)
 class Trial:
-    """Runs one cell on a mesh that is well.
+    """Runs one cell on a healthy mesh.
 
     Attributes:
         crowd: the black-box clients.
@@ -107,11 +106,11 @@ class Trial:
     _languages: Languages | None = None
 
     async def run(self) -> Verdict:
-        """The whole of it; the mesh is as before when no promise was broken."""
+        """Runs the cell. If no guarantee was broken, the mesh is healthy again afterwards."""
         rng = random.Random(f"{self.seed}:{self.cell.name}")
         victim = None if self.cell.process == "none" else rng.choice(self.mesh.hosts)
         if victim and self.cell.process == "diskfull":
-            # The write-ahead log of a node that has run for a while is written over, and needs no more room.
+            # A node that has run for a while reuses its write-ahead log, and would need no new disk space.
             await victim.restart()
             await self.mesh.meet()
         before = Counter(await self.mesh.wire.counts())
@@ -143,7 +142,7 @@ class Trial:
             if self._languages:
                 await self._languages.close()
         happened = Counter(await self.mesh.wire.counts()) - before
-        # After a blackout all count from zero.
+        # After a blackout, all counters restart at zero.
         deaths = max(0, await self.mesh.deaths(without=victim) - deaths_before)
         await self._mend(victim)
         agreement = await self.mesh.agree(self.cell.name, AGREE_TIMEOUT_S)
@@ -159,7 +158,7 @@ class Trial:
         return verdict
 
     async def _storm(self, rng: random.Random) -> None:
-        """The network's part; it goes on until `_mend`."""
+        """Injects the network fault, which lasts until `_mend`."""
         network_fault = self.cell.network_fault
         whole = Weather(everywhere=network_fault.shape)
         ends_s = time.monotonic() + self.cell.seconds
@@ -173,7 +172,7 @@ class Trial:
                 await asyncio.sleep(min(whole_s, left_s - cut_s))
 
     async def _strike(self, victim: Host | None, clients: Clients, callers: Callers) -> None:
-        """What befalls a host. One that is killed comes back while the network is still bad."""
+        """Injects the host fault. A killed host restarts while the network fault is still active."""
         if victim is None:
             return
         await asyncio.sleep(FAULT_AT * self.cell.seconds)
@@ -207,7 +206,7 @@ class Trial:
             self._befell = "EIO"
 
     async def _roll(self, clients: Clients, callers: Callers) -> None:
-        """Restarts or updates all nodes, one after the other, each when the one before is linked again."""
+        """Restarts or upgrades the nodes one by one, each after the previous node is linked again."""
         fault = self.cell.host_fault
         for host in self.mesh.hosts:
             await self._replace(host, clients, host.update if fault.is_update else host.restart)
@@ -288,13 +287,13 @@ class Trial:
 
 
 def without_effect(cell: Cell, happened: Mapping[str, int], had_effect: bool) -> list[str]:
-    """Faults that were asked for and did not happen: a cell without them shows nothing."""
+    """Returns the requested faults that did not occur, because a cell without them proves nothing."""
     found = [f"faults: no frame was {kind}" for kind in cell.network_fault.shows if not happened.get(kind)]
     return found if had_effect else [*found, f"faults: {cell.process} had no effect on the node"]
 
 
 def not_borne(calls: Sequence[Call], deaths: int) -> list[str]:
-    """What slow links alone must not do: have a node taken for dead, or majorities wait for more than a rare packet."""
+    """Checks that slow links alone caused no false deaths, and delayed quorum writes only rarely."""
     asked = [call for call in calls if call.level == "majority"]
     silent = sum(call.outcome is not Outcome.OK for call in asked)
     found = [f"membership: {deaths} times a node was taken for dead that could be reached"] if deaths else []

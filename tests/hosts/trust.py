@@ -1,7 +1,6 @@
-"""Makes the identities of a mesh by a user's commands: an authority, a certificate for each node and a gossip key.
+"""Creates a mesh's authority, node certificates and gossip key with the same commands that a user runs.
 
-The one place that decides it. The key of the authority stays in the folder; hosts share the folder, as they share a
-machine, and each reads its own certificate there.
+The authority's key stays in the folder. All hosts share that folder, and each reads its own certificate from it.
 """
 
 from __future__ import annotations

@@ -19,17 +19,17 @@ from tests.hosts.switch import address_of
 
 Means = Literal["namespaces", "proxies"]
 
-# It answers within a turn of its loop; a loaded machine may hold it up for seconds.
+# The process responds within one loop iteration, but a loaded machine may delay it for seconds.
 ANSWER_TIMEOUT_S: Final = 20.0
 
 
 class Wire:
-    """The traffic between some hosts.
+    """The network between the hosts.
 
     Args:
-        means: how hosts are kept apart.
-        hosts: how many.
-        seed: of what happens to their frames.
+        means: how hosts are isolated.
+        hosts: the number of hosts.
+        seed: determines the network faults.
     """
 
     def __init__(self, means: Means, hosts: int, seed: int) -> None:
@@ -51,7 +51,7 @@ class Wire:
         self._namespaces = (await self._answer())["namespaces"]
 
     async def close(self) -> None:
-        """Ends the process; it takes devices and sockets with it."""
+        """Stops the process, which removes its devices and sockets."""
         process, self._process = self._process, None
         if process is None:
             return
@@ -64,7 +64,7 @@ class Wire:
             await process.wait()
 
     async def become(self, weather: Weather) -> None:
-        """From now on links are so."""
+        """Applies these network conditions to the links."""
         await self._order({"weather": weather.to_json()})
 
     async def counts(self) -> Mapping[str, int]:
@@ -72,24 +72,20 @@ class Wire:
         return await self._order({})
 
     async def capture(self, path: Path | None) -> int:
-        """Writes everything to another file from now on, or to none.
-
-        Returns:
-            How many frames are in the file before.
-        """
+        """Switches the capture to another file, or turns it off. Returns the number of frames in the previous file."""
         frames = (await self._order({"capture": str(path) if path else ""}))["frames"]
         assert isinstance(frames, int)
         return frames
 
     def launcher(self, number: int) -> tuple[str, ...]:
-        """What stands in front of a command that is to run on a host."""
+        """Returns the prefix that runs a command on a host."""
         if self.means == "proxies":
             return ()
         assert self._process is not None
         return ("nsenter", f"--net=/proc/{self._process.pid}/fd/{self._namespaces[number]}", "--")
 
     def arguments(self, number: int) -> tuple[str, ...]:
-        """How a node on a host is told where it is, and how it finds the others."""
+        """Returns the arguments that set a node's address and how it discovers the other nodes."""
         if self.means == "namespaces":
             return ("--bind", address_of(number), "--discovery", "mdns")
         # Proxies carry no multicast, and their ports have to be known beforehand.

@@ -1,13 +1,13 @@
-"""Judges a real mesh by the simulator's checkers. The final states tell which calls took effect.
+"""Checks a real mesh with the simulator's checkers, by inferring from the final states which calls took effect.
 
-A real node does not tell which event a call made, so each call has a made-up one. A node counts as having applied it
-when it shows the call's *witness*: an element that no other call adds is there, or was removed again; an element that
-the call removed is not there. A call saw what its node had acknowledged before it was made. That is less than it really
-saw, which only makes a register's specification accept more. For sets it is exact enough, since only acknowledged
-elements are removed.
+A real node does not report which replication event a call created, so each call gets a synthetic event. A node has
+applied the event if it shows the call's *witness*: the unique element that the call added is present or was removed
+later, or the element that the call removed is absent. A call is assumed to have observed the updates that its node had
+acknowledged before it. It may have observed more, which only makes the register specification more lenient. For sets
+this is exact enough, because only acknowledged elements are removed.
 
-Three things can't be concluded: an element that was lost and also removed counts as removed; a set that took an element
-twice is not noticed (counters are); an overwritten text counts as applied.
+The inference has three blind spots. An element that was both lost and removed counts as removed. A duplicate addition
+to a set is not detected, although a duplicate counter update is. An overwritten text counts as applied.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from simulations.clients.history import Applied, Call, FinalState, History, Outc
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """What one node holds of a system in the end."""
+    """One node's final state of a system."""
 
     node: str
     digest: str
@@ -36,11 +36,11 @@ class Holding:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """What checkers found.
+    """The findings of the checkers.
 
     Attributes:
-        lost: acknowledged updates that a node lacks, and sums below what was acknowledged.
-        broken: all broken promises, those included.
+        lost: acknowledged updates that a node lacks, and counters below their acknowledged sum.
+        broken: all violated guarantees, including those losses.
     """
 
     lost: int
@@ -51,7 +51,7 @@ LOSSES: Final = ("no_lost_update", "counter_exact")
 
 
 def judge(history: History, holdings: Sequence[Holding]) -> Judgement:
-    """What the simulator's checkers say of a history and the state of all nodes after it."""
+    """Runs the simulator's checkers on a history and the final state of all nodes."""
     witnessed = History(calls=[call for call in history.calls if call.event is not None], wipes=history.wipes)
     _note_what_was_seen(witnessed)
     finals = [_final(witnessed, holding) for holding in holdings]
@@ -79,7 +79,7 @@ def judge(history: History, holdings: Sequence[Holding]) -> Judgement:
 
 
 def not_held_up(history: History, unharmed: Sequence[str]) -> list[str]:
-    """Level `local` waits for nobody: a node that nothing was done to answers every call of it in any weather."""
+    """Checks that a node without a host fault answered every call at level `local`, whatever the network did."""
     return [
         f"progress: call {call.number} to {call.node} was {call.outcome}: {call.reason}"
         for call in history.calls
@@ -107,7 +107,7 @@ def _final(history: History, holding: Holding) -> FinalState:
     applied: Applied = {}
     for call in history.calls:
         assert call.event is not None
-        # With a disk both an element and its removal may be lost: then nothing of the call was seen by the others.
+        # A lost disk can take both an element and its removal, so that no other node ever saw the call.
         if call.operations[0].name == "add" and not history.promised(call) and not _left_a_trace(call, holding):
             continue
         for index, operation in enumerate(call.operations):
@@ -129,7 +129,7 @@ def _is_applied(call: Call, operation: Operation, holding: Holding, removed: set
 
 
 def _left_a_trace(call: Call, holding: Holding) -> bool:
-    """Whether something is there that only this call can have written."""
+    """Returns whether the state contains something that only this call can have written."""
     held = holding.values.get(call.key)
     written = [operation.arguments[0] for operation in call.operations if operation.name in {"add", "set"}]
     return any(argument == held or (isinstance(held, list | tuple) and argument in held) for argument in written)

@@ -1,7 +1,7 @@
-"""`python -m tests.image [IMAGE]`: the container image, run by podman as a user runs it. Exit status 0: all is so.
+"""`python -m tests.image [IMAGE]`: runs the container image with podman as a user would. Exits with 0 on success.
 
-It takes the image that was built last as `crdtmesh`, unless another one is named. Two containers and their volumes are
-made and removed. `tests/e2e/test_container.py` tries the same steps without podman.
+The default image is the latest one tagged `crdtmesh`. The test creates and removes two containers and their volumes.
+`tests/e2e/test_container.py` runs the same steps without podman.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ READY_TIMEOUT_S: Final = 120.0
 
 
 def podman(*words: str) -> str:
-    """What a command prints, which has to succeed."""
+    """Runs a podman command that must succeed, and returns its output."""
     done = subprocess.run(["podman", *words], capture_output=True, text=True, check=False)
     assert 0 == done.returncode, f"podman {' '.join(words)}\n{done.stderr}"
     return done.stdout
@@ -29,7 +29,7 @@ def podman(*words: str) -> str:
 
 @contextlib.contextmanager
 def started(image: str, name: str, *options: str) -> Iterator[str]:
-    """A container on the volume of its name; gives its first words."""
+    """Runs a container with a volume of the same name, and yields its startup log."""
     podman("run", "--detach", "--name", name, "--volume", f"{name}:/data", *options, image)
     try:
         deadline = time.monotonic() + READY_TIMEOUT_S
@@ -42,7 +42,7 @@ def started(image: str, name: str, *options: str) -> Iterator[str]:
 
 
 def line_of_use(log: str, port: str) -> str:
-    """What the first start prints, with the port that was published."""
+    """Returns the example command that the first start prints, adapted to the published port."""
     lines = [line for line in log.splitlines() if line.startswith("  ") and "authority.pem" in line][-2:]
     assert 2 == len(lines), log
     return "\n".join(lines).replace("tls:127.0.0.1:9980", f"tls:127.0.0.1:{port}")

@@ -1,4 +1,4 @@
-"""Which tests need what a checkout may lack."""
+"""Excludes the tests that need the git history if this checkout lacks it."""
 
 from tests.interop.released import has_release
 

@@ -18,7 +18,7 @@ needs_node = pytest.mark.skipif(
 
 
 def install() -> None:
-    """Has `web/node_modules` be what `web/package.json` says."""
+    """Installs `web/node_modules` if it does not match `web/package.json`."""
     wanted = (FOLDER / "package.json").read_text(encoding="utf-8")
     seen = FOLDER / "node_modules" / ".package.json"
     with (FOLDER / "package.json").open(encoding="utf-8") as lock:
@@ -31,7 +31,7 @@ def install() -> None:
 
 
 def node(script: str, *arguments: str | Path) -> str:
-    """What a script of the folder prints."""
+    """Runs a script of the folder with Node.js, and returns its output."""
     install()
     done = subprocess.run(
         ["node", script, *map(str, arguments)],

@@ -18,7 +18,7 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def has_release() -> bool:
-    """Whether the history of this checkout reaches back to it."""
+    """Returns whether the git history of this checkout contains the first release."""
     try:
         return _git("cat-file", "-e", f"{RELEASE}^{{commit}}").returncode == 0
     except FileNotFoundError:  # no git
@@ -26,7 +26,7 @@ def has_release() -> bool:
 
 
 def unpack(folder: Path, release: str = RELEASE) -> dict[str, str]:
-    """Puts a release into a folder; the variables with which Python runs it in place of the present sources."""
+    """Unpacks a release into a folder, and returns the variables that make Python run it instead of this checkout."""
     archive = _git("archive", "--format=zip", release, "crdtmesh", "gossip", "examples")
     assert archive.returncode == 0, archive.stderr.decode()
     with ZipFile(BytesIO(archive.stdout)) as packed:

@@ -1,7 +1,7 @@
-"""A program for Python with the first release in its path: a replica takes payloads, passes on what it got, and starts.
+"""A program that runs with the first release: a replica receives payloads, forwards them, and restarts.
 
-Reads payloads of a peer from standard input, each behind its length in four bytes. Prints the digest of the system
-`shop` at this replica, at a second one that was linked to it later, and after a start from its disk.
+Reads a peer's payloads from standard input, each prefixed with a four-byte length. Prints the digest of the system
+`shop` at this replica, at a second replica that is linked to it later, and after a restart from disk.
 """
 
 import random
@@ -30,7 +30,7 @@ def replica(node: str) -> Any:
 
 
 def main() -> None:
-    """Takes, passes on, and starts again."""
+    """Receives the payloads, replicates them, restarts, and prints the digests."""
     nodes, disks = {name: replica(name) for name in "bc"}, {name: StoreImage() for name in "bc"}
     nodes["b"].peer_up("a", now_ns=0)
     while size := sys.stdin.buffer.read(4):

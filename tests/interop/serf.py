@@ -1,4 +1,4 @@
-"""Real Serf agents on loopback, and what their own tools say."""
+"""Runs real Serf agents on loopback, and queries them with Serf's own commands."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ RPC_PORT = 7373
 
 
 class SerfAgent:
-    """One `serf agent` process on an address of its own.
+    """One `serf agent` process.
 
     Args:
-        name: of the node.
-        address: a loopback address that nobody else uses.
-        folder: for its log and the events that it hands to its script.
+        name: the node's name.
+        address: an unused loopback address.
+        folder: holds its log and the events that it passes to its handler script.
     """
 
     def __init__(self, name: str, address: str, folder: Path) -> None:
@@ -49,7 +49,7 @@ class SerfAgent:
         await until(lambda: "Agent: " in self.log.read_text() or "Serf agent running" in self.log.read_text())
 
     async def run(self, command: str, *arguments: str) -> tuple[int, str]:
-        """Runs one of its tools; its exit code and its output."""
+        """Runs a Serf command against this agent, and returns its exit code and output."""
         process = await asyncio.create_subprocess_exec(
             str(PROGRAM),
             command,
@@ -71,19 +71,19 @@ class SerfAgent:
         return (await self.members()).get(name, {}).get("status")
 
     async def until_status(self, name: str, status: str, *, seconds: float = 20.0) -> bool:
-        """Whether it shows a member like that in time."""
+        """Waits until the agent reports this status for a member."""
         async with asyncio.timeout(seconds):
             while await self.status(name) != status:  # noqa: ASYNC110 - what is waited for happens in another process
                 await asyncio.sleep(0.2)
         return True
 
     def suspicions(self, name: str) -> list[str]:
-        """Lines of its log that doubt a member."""
+        """Returns the log lines that suspect a member or mark it as failed."""
         pattern = re.compile(rf"(?i)(suspect {name}\b|marking {name}\b|EventMemberFailed: {name}\b)")
         return [line for line in self.log.read_text().splitlines() if pattern.search(line)]
 
     def kill(self) -> None:
-        """Takes it away without a word."""
+        """Kills the agent with SIGKILL."""
         if self._process is not None and self._process.returncode is None:
             os.kill(self._process.pid, signal.SIGKILL)
 

@@ -1,4 +1,4 @@
-"""Yjs editors with the providers of npm, unmodified, on one document at two nodes; and what no provider would send."""
+"""Unmodified Yjs providers from npm edit one document through two nodes. Also tests invalid messages."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ BOTH = ("y-websocket", "hocuspocus")
 
 @pytest.fixture(scope="module")
 async def pair(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tuple[LocalNode, LocalNode]]:
-    """Two linked nodes; only the last test ends one. At the first, a change is saved when both have it."""
+    """Two linked nodes, which only the last test stops. The first node saves a change once both nodes have it."""
     made = Nodes(tmp_path_factory.mktemp("editors"))
     try:
         a = await made.start("a", "--document-write", "to(2)")
@@ -53,7 +53,7 @@ class Editors:
         self._process = process
 
     async def ask(self, editor: str, command: str, argument: object = None) -> Any:
-        """Has an editor do something."""
+        """Sends a command to an editor and returns the result."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(json.dumps([editor, command, argument]).encode() + b"\n")
@@ -93,7 +93,7 @@ async def editors() -> AsyncIterator[Editors]:
 
 @contextlib.asynccontextmanager
 async def balanced(nodes: tuple[LocalNode, ...]) -> AsyncIterator[str]:
-    """An address that leads to the first node that answers, as a load balancer's does."""
+    """A load balancer's address, which forwards to the first node that responds."""
 
     async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError):
@@ -122,13 +122,13 @@ async def balanced(nodes: tuple[LocalNode, ...]) -> AsyncIterator[str]:
 async def raw(
     node: LocalNode, path: str, headers: Mapping[str, str] | None = None
 ) -> AsyncIterator[ClientWebSocketResponse]:
-    """A connection on which anything can be said."""
+    """A raw WebSocket connection for sending arbitrary messages."""
     async with ClientSession() as session, session.ws_connect(f"http://{node.http}{path}", headers=headers) as socket:
         yield socket
 
 
 async def close_code(socket: ClientWebSocketResponse) -> int | None:
-    """With which a connection is closed, whatever comes before."""
+    """Skips all messages and returns the connection's close code."""
     async with asyncio.timeout(TIMEOUT_S):
         while (await socket.receive()).type is WSMsgType.BINARY:
             pass
@@ -142,7 +142,7 @@ async def heard(socket: ClientWebSocketResponse) -> messages.Message:
 
 
 async def people(socket: ClientWebSocketResponse) -> list[str]:
-    """The next word of who is there."""
+    """Returns the states in the next non-empty presence message."""
     while not isinstance(message := await heard(socket), messages.Presence) or not read_states(message.update):
         pass
     return [state.text for state in read_states(message.update)]
@@ -222,7 +222,7 @@ async def test_ticket_admits_browser_clients_also_through_proxies(pair: tuple[Lo
 
 
 def named(count: int) -> bytes:
-    """An update with a letter in each of so many texts."""
+    """Builds an update that writes one letter into each of `count` texts."""
     letters = b"".join(b"\x04\x01" + pack_text(str(number)) + b"\x01a" for number in range(count))
     return b"\x01" + pack_number(count) + b"\x07\x00" + letters + b"\x00"
 
@@ -244,7 +244,7 @@ async def test_what_no_provider_sends_ends_its_connection_only(
     letter = bytes.fromhex("0101050004010161016100")  # client 5 has written "a" into the text "a"
     async with raw(pair[0], "/mesh/y/notes/b") as other, raw(pair[0], "/mesh/y/notes/b") as socket:
         await other.send_bytes(messages.change(letter))
-        with contextlib.suppress(ConnectionError):  # a node does not read a message to its end that is too long
+        with contextlib.suppress(ConnectionError):  # the node may close before it has read an oversized message
             await socket.send_bytes(sent)
         assert code == await close_code(socket)
 
@@ -299,7 +299,7 @@ async def test_change_that_leans_on_a_missing_one_waits_for_it(pair: tuple[Local
             assert b"\x00\x00" == answer.update
             await writer.send_bytes(messages.change(update))
             while not isinstance(answer := await heard(writer), messages.Update):
-                pass  # it is saved when it comes back
+                pass  # the change is echoed once it is saved
         shown: Doc[Any] = Doc({"a": Text()})
         while str(shown["a"]) != "ab":
             if isinstance(message := await heard(reader), messages.Update):
@@ -353,11 +353,11 @@ async def test_windows_of_one_browser_come_to_rest(pair: tuple[LocalNode, LocalN
         await editors.ask(editor, "show", editor)
     for editor in ("left", "right"):
         await editors.seen(editor, is_synced=True, people=["left", "right"])
-    await asyncio.sleep(0.3)  # until each has heard of the other by both ways
+    await asyncio.sleep(0.3)  # until each editor has learned of the other by both routes
     clocks = [(await editors.ask(editor, "look"))["clock"] for editor in ("left", "right")]
     await asyncio.sleep(0.5)
     for editor, clock in zip(("left", "right"), clocks, strict=True):
-        # Their node renews them once, since somebody has come.
+        # Their node renews the presence states once, because a new editor has joined.
         assert (await editors.ask(editor, "look"))["clock"] <= clock + 1
 
 

@@ -61,7 +61,7 @@ def _is_dialler(vector: Vector) -> bool:
 
 
 def _value(text: object) -> object:
-    """The notation of the recording: bytes that are not printable are `hex:...`."""
+    """Decodes a value of the recording, which writes unprintable bytes as `hex:...`."""
     if text is None:
         return b""
     if isinstance(text, str):
@@ -202,7 +202,7 @@ def test_a_recorded_stream_is_encoded_to_the_same_bytes(vector: Vector) -> None:
 
 
 def _read(vector: Vector, chunk_size: int) -> Message:
-    """The message of a stream, fed in chunks; it must be complete with the last one and not before."""
+    """Parses a stream in chunks. The message must be complete after the last chunk and not before."""
     data = bytes.fromhex(vector["hex"])
     is_inbound = _is_dialler(vector) or not vector.get("label")
     reader = StreamReader(_layers(vector), is_inbound=is_inbound, size_bytes_max=1 << 20)

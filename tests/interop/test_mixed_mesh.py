@@ -1,4 +1,4 @@
-"""Nodes of the first release and of this one in one mesh, while an upgrade goes from node to node."""
+"""Nodes of the first release and of this version work in one mesh during a rolling upgrade."""
 
 from __future__ import annotations
 
@@ -106,13 +106,13 @@ async def test_what_the_latest_release_has_agreed_on_outlives_nodes_that_were_al
 
 
 async def take(node: LocalNode, person: str) -> object:
-    """Asks for a seat that is free for all that this caller knows: who has it then."""
+    """Takes the seat by compare-and-set if it is free, and returns who holds it afterwards."""
     async with Client(node.grpc) as client:
         return (await client.state.compare_and_set("home", "seat", None, person, timeout=20)).value
 
 
 async def work(nodes: dict[str, LocalNode], rounds: int) -> None:
-    """Each node takes updates, by a majority too, and a session over all of them reads what it has written."""
+    """Updates through each node, also at `majority`, and checks that a session reads its own writes at every node."""
     session = Session()
     for name, node in nodes.items():
         async with Client(node.grpc) as client:
@@ -129,7 +129,7 @@ async def work(nodes: dict[str, LocalNode], rounds: int) -> None:
 
 
 async def are_linked(nodes: dict[str, LocalNode]) -> bool:
-    """Whether each node has a link to the others, and all of them count in majorities."""
+    """Returns whether all nodes are linked to each other and count toward quorum."""
     for node in nodes.values():
         told = await status(node)
         voters = {system.system: system.voters for system in told.systems}
@@ -139,7 +139,7 @@ async def are_linked(nodes: dict[str, LocalNode]) -> bool:
 
 
 async def are_named(node: LocalNode, older: Sequence[str]) -> bool:
-    """Whether `status` says which voters of the release may undo what is promised, and what that is."""
+    """Returns whether `status` warns about exactly these older voters."""
     told = [each for each in (await status(node)).warnings if "whose TTL was extended" in each]
     return [repr(name) for name in older] == [each.split()[0] for each in told]
 

@@ -1,4 +1,4 @@
-"""What a replica of the first release makes of what it does not know, message by message."""
+"""How a replica of the first release handles each message that it does not know."""
 
 from __future__ import annotations
 

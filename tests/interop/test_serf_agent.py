@@ -1,7 +1,7 @@
 """Our nodes in clusters of real Serf agents, plain and encrypted.
 
-Two clusters run through their stories at the same time, once for all tests of this file; each test then looks at one
-thing that was seen. A step that fails leaves its name out of what was seen.
+Both clusters run their scenarios concurrently, once for all tests in this file. Each test then checks one recorded
+observation. A step that fails records no observation.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ NEW_KEY = base64.b64encode(bytes(range(32, 64))).decode()
 
 @dataclass(slots=True)
 class Seen:
-    """What a story brought to light, and the errors of the steps that broke it."""
+    """The observations of a scenario, and the errors of its failed steps."""
 
     facts: dict[str, Any] = field(default_factory=dict)
     events: list[tuple[float, gossip.Event]] = field(default_factory=list)
@@ -93,7 +93,7 @@ class Story:
         self.seen.facts["tags"] = [(await a.members())["lib"]["tags"] for a in self.agents]
 
     async def talk(self) -> None:
-        """Events, queries and keys, both ways."""
+        """Exchanges events, queries and key operations in both directions."""
         first, second = self.agents[:2]
         self.lib.user_event("from-lib", b"hello")
         await first.run("event", "-coalesce=false", "from-serf", "world")
@@ -143,7 +143,7 @@ class Story:
 
 
 async def plain_story(folder: Path) -> Seen:
-    """With a whole node beside the agent: it is stopped and goes on, while nobody may ever doubt the agent."""
+    """Runs the plain scenario. A full node is paused and resumed, and our agent must never be suspected."""
     story = Story(folder, "127.0.81", None)
     node = NurseryNode(
         "mesh", folder, cluster="interop", arguments=("--discovery", "static", "--join", "127.0.81.1:7946")
@@ -176,7 +176,7 @@ async def _stop_and_go(node: LocalNode, story: Story) -> None:
 
 
 async def sealed_story(folder: Path) -> Seen:
-    """With keys that are changed, and a member that is killed."""
+    """Runs the encrypted scenario, with key rotation and a killed member."""
     story = Story(folder, "127.0.82", KEY)
     try:
         await story.begin()
@@ -192,7 +192,7 @@ async def sealed_story(folder: Path) -> Seen:
 
 
 async def _share_a_sealed_cluster(folder: Path, story: Story) -> None:
-    """A whole node with the agents' key; they know no labels."""
+    """Joins a full node with the agents' key and without a label, because Serf agents do not support labels."""
     keys = folder / "gossip.keys"
     keys.write_text(f"{NEW_KEY}\n")
     keys.chmod(0o600)
@@ -209,7 +209,7 @@ async def _share_a_sealed_cluster(folder: Path, story: Story) -> None:
 
 @pytest.fixture(scope="module")
 def stories(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Seen]:
-    """Both stories, told at the same time."""
+    """Runs both scenarios concurrently."""
 
     async def tell() -> dict[str, Seen]:
         folders = [tmp_path_factory.mktemp(name) for name in ("plain", "sealed")]

@@ -1,4 +1,4 @@
-"""A data directory as commit a01a7e5 wrote it, the first whose format users' data has: every value is there."""
+"""A data directory written by commit a01a7e5, the oldest supported format, opens with all its values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TypeScript's own compiler takes the types of actors, and refuses what Python would."""
+"""The TypeScript compiler accepts the generated actor types, and rejects the calls that Python would reject."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.interop.typed import system
 
 pytestmark = [pytest.mark.interop, needs_node]
 
-# Each line behind a @ts-expect-error has to be wrong, or the compiler refuses the file.
+# The compiler rejects the file unless each line after a @ts-expect-error has an error.
 USE = """
 import type { HomeAffairs, Item } from "./home";
 export async function use(home: HomeAffairs): Promise<void> {
@@ -38,5 +38,5 @@ def test_the_compiler_knows_what_an_action_takes_and_gives(tmp_path: Path) -> No
     (tmp_path / "home.ts").write_text(declarations(system), encoding="utf-8")
     (tmp_path / "use.ts").write_text(USE, encoding="utf-8")
 
-    # It ends with an error, and so does this test, where it finds one.
+    # If the compiler finds an error, it exits with a failure, which fails the test.
     node("node_modules/typescript/bin/tsc", "--noEmit", "--strict", "--target", "es2022", tmp_path / "use.ts")

@@ -1,4 +1,4 @@
-"""Real clients of web pages call a contract: Connect's with both protocols, and gRPC-Web's own."""
+"""Real browser client libraries call a contract: Connect's with both protocols, and gRPC-Web's own."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_clients_of_web_pages_call_and_read_streams(nodes: Nodes, tmp_path
 
     seen: dict[str, Any] = json.loads(await asyncio.to_thread(node, "calls.mjs", f"http://{made.http}", descriptors))
 
-    # How they grew: each client has counted on from where the one before it ended.
+    # Each client continued counting where the previous client stopped.
     for client in seen.values():
         assert [1, 2, 3] == client["grew"]
         assert [UNKNOWN, "ValueError: no more numbers", "unknown"] == client["broken"]

@@ -1,4 +1,4 @@
-"""Actors whose annotations `test_typescript` has translated."""
+"""Actors whose annotations `test_typescript` translates to TypeScript."""
 
 from __future__ import annotations
 

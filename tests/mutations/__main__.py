@@ -1,8 +1,8 @@
-"""`python -m tests.mutations crdts [--json] [--only TEXT] [--jobs N] [--resume FILE]`: plants faults one at a time.
+"""`python -m tests.mutations crdts [--json] [--only TEXT] [--jobs N] [--resume FILE]`: mutation tests of the CRDTs.
 
-Counts those that the tests catch; exit status 0 if all were. A fault that no longer fits the code, or whose tests don't
-end in time, counts as not caught. With `--resume` each verdict is kept, a line for each, and a run that was broken off
-resumes where it stopped. Verdicts for other code or other tests are computed again.
+Plants one fault at a time, and exits with 0 if the tests catch all of them. A fault counts as not caught if it no
+longer matches the code or if its tests time out. `--resume` stores each verdict, so that an interrupted run can
+continue. Stored verdicts are ignored if the code or the tests have changed.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def load(resume: Path | None) -> dict[str, str]:
 
 
 def digest() -> str:
-    """What the data types, their tests and the faults are made of."""
+    """Returns a hash of the source of the data types, their tests and the faults."""
     root = Path(__file__).parents[2]
     hashed = hashlib.blake2b(digest_size=8)
     for path in sorted(path for source in (*SOURCES, "tests/mutations") for path in (root / source).rglob("*.py")):
@@ -75,7 +75,7 @@ def digest() -> str:
 
 
 def verdict(fault: Fault) -> str:
-    """What the tests say of a fault: caught, missed, misfit or timeout."""
+    """Runs the tests with a fault, and returns the verdict: caught, missed, misfit or timeout."""
     try:
         done = subprocess.run(
             [sys.executable, "-m", "tests.mutations.plant", fault.name],

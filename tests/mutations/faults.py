@@ -1,6 +1,6 @@
-"""The faults, each as one exchange of source text in one module of the data types.
+"""The faults to plant. Each replaces one piece of source text in one module of the data types.
 
-They follow the sheet of known anomalies. A fault whose text is not found exactly once has been outrun by the code, and
+They are derived from known CRDT anomalies. If a fault's text does not occur exactly once, the fault is out of date and
 is reported as not caught.
 """
 

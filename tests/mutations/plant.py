@@ -1,7 +1,7 @@
-"""`python -m tests.mutations.plant NAME`: runs the tests of the data types that a fault concerns, with it in place.
+"""`python -m tests.mutations.plant NAME`: plants one fault and runs the tests of the affected data types.
 
-The fault is put into the module's source on its way through the import system; no file is changed. Exit status 0: the
-tests did not notice; 4: they did; anything else: the fault no longer fits the code.
+An import hook patches the module's source, so no file changes. Exits with 0 if the tests missed the fault and with 4 if
+they caught it. Any other status means that the fault no longer matches the code.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class _Selection:
         self._types = types
 
     def pytest_collection_modifyitems(self, items: list[Any]) -> None:
-        """Keeps tests that are about no single type, and those about one of the chosen."""
+        """Keeps the tests of the chosen types, and the tests that are not specific to one type."""
         items[:] = [item for item in items if self._is_wanted(getattr(item, "callspec", None))]
 
     def _is_wanted(self, callspec: Any) -> bool:
@@ -75,7 +75,7 @@ def registry_names() -> Sequence[str]:
 
 
 def _types_of(module: str) -> Sequence[str]:
-    """Whose tests a fault in a module is shown to."""
+    """Returns the types whose tests run for a fault in this module."""
     from crdtmesh.crdts import registry
 
     of_one_type = [name for name, (where, _) in registry._BUILT_IN.items() if where == module]
@@ -90,7 +90,7 @@ class _Loader(SourceFileLoader):
         self._fault = fault
 
     def get_code(self, fullname: str) -> CodeType:
-        """The code, never from a cache."""
+        """Compiles the patched source, bypassing the bytecode cache."""
         source = self.get_data(self.path).decode()
         if source.count(self._fault.right) != 1:
             sys.exit(MISFIT)

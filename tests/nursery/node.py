@@ -1,8 +1,7 @@
-"""Nodes and commands that begin as forks of a process that has loaded the program: most of a start is loading it.
+"""Starts nodes and commands by forking a preloaded process (a "nursery"), because imports dominate startup time.
 
-From there on nothing differs from `python -m crdtmesh.cli`: each is a process with a session, variables, output and an
-end of its own. The manual's tests start nodes and commands by their script, and so does each test that gives its node
-variables.
+A fork behaves like `python -m crdtmesh.cli`, with its own session, environment, output and exit code. Tests of the
+manual, and tests that give their node environment variables, start real processes instead.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ from crdtmesh.trial.local_node import LocalNode, Process
 from tests.nursery.process import Order
 
 ROOT = Path(__file__).parents[2]
-# Each has another order of its sets, as processes that are started by themselves have.
+# Several nurseries, so that nodes iterate over sets in different orders, as separately started processes do.
 NURSERIES = 2
 _turns = itertools.count()
 
 
 class NurseryNode(LocalNode):
-    """A `LocalNode` without launcher and variables of its own."""
+    """A `LocalNode` that is forked from a nursery. It supports neither a launcher nor its own variables."""
 
     async def _begin(self, log: BinaryIO) -> Process:
         arguments = self._command()[self._command().index("up") :]
@@ -38,13 +37,13 @@ class NurseryNode(LocalNode):
 
 
 async def fork(arguments: Sequence[str], environment: Mapping[str, str], log: BinaryIO) -> Forked:
-    """A process with these arguments of `crdtmesh` and these variables; its errors go to the file."""
+    """Forks a `crdtmesh` process with these arguments and variables. Its standard error goes to `log`."""
     order: Order = {"arguments": [*arguments], "folder": str(Path.cwd()), "environment": {**environment}}
     return await _fork(_nursery(next(_turns) % NURSERIES), order, log)
 
 
 class Forked:
-    """A process, with what `asyncio.subprocess.Process` has."""
+    """A forked process with the interface of `asyncio.subprocess.Process`."""
 
     def __init__(self, pid: int, stdout: asyncio.StreamReader, code: asyncio.Task[int]) -> None:
         self.pid = pid
@@ -61,19 +60,19 @@ class Forked:
 
 @functools.cache
 def _nursery(_: int) -> socket.socket:
-    """The endpoint of a nursery, which ends with this process."""
+    """Starts a nursery that exits with this process, and returns its socket."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(
             [sys.executable, "-m", "tests.nursery.process", str(theirs.fileno())],
             stdin=subprocess.DEVNULL,
-            stdout=theirs.fileno(),  # nothing is printed there; like a node's, it can't be sought in
+            stdout=theirs.fileno(),  # unused, but must not be seekable, like a node's output
             cwd=ROOT,
             pass_fds=(theirs.fileno(),),
             start_new_session=True,
         )
     atexit.register(process.wait)
-    atexit.register(ours.close)  # the last one goes first
+    atexit.register(ours.close)  # exit handlers run in reverse order
     return ours
 
 

@@ -1,9 +1,9 @@
-"""A process that has loaded all that a node is made of, and becomes one whenever it is asked to.
+"""The nursery: a process that has imported all modules of a node, and forks a node on request.
 
     python -m tests.nursery.process DESCRIPTOR
 
-The descriptor is that of a socket. Each message there is an `Order` as JSON, and brings three descriptors: a socket for
-the process id and, when the node has ended, its exit code; its standard output; its standard error.
+DESCRIPTOR is a socket. Each message on it is an `Order` as JSON, with three file descriptors: a socket that receives
+the process id and later the exit code, the node's standard output, and its standard error.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import socket
 import sys
 from typing import TypedDict
 
-from crdtmesh.cli import main as run_command  # first: the module `crdtmesh.cli.main` takes its name away
+from crdtmesh.cli import main as run_command  # first, because the module `crdtmesh.cli.main` would shadow the name
 from crdtmesh.cli.node.up import load_node, loop_factory
 
 MESSAGE_BYTES_MAX = 128 * 1024
@@ -32,7 +32,7 @@ class Order(TypedDict):
 
 
 def serve(door: socket.socket) -> list[str] | None:
-    """Forks for each order; returns in each new process, with its arguments. None when nobody orders any more."""
+    """Forks for each order. Returns the arguments in each child, and None in the parent when the socket closes."""
     # A node holds the other end of its pipe for as long as it lives.
     nodes: dict[int, tuple[int, socket.socket]] = {}
     while True:
@@ -42,7 +42,7 @@ def serve(door: socket.socket) -> list[str] | None:
             pid, asker = nodes.pop(pipe)
             os.close(pipe)
             code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-            with asker, contextlib.suppress(OSError):  # nobody may wait for it any more
+            with asker, contextlib.suppress(OSError):  # the requester may be gone
                 asker.sendall(f"{code}\n".encode())
         if door in readable:
             message, descriptors, _, _ = socket.recv_fds(door, MESSAGE_BYTES_MAX, 3)
@@ -64,7 +64,7 @@ def serve(door: socket.socket) -> list[str] | None:
 
 
 def _become(order: Order, asker: socket.socket, outputs: list[int]) -> list[str]:
-    """Takes on what a process is given when it is started; returns its arguments."""
+    """Sets up the child's session, folder, environment and output, and returns its arguments."""
     os.setsid()
     os.chdir(order["folder"])
     os.environ.clear()
@@ -78,7 +78,7 @@ def _become(order: Order, asker: socket.socket, outputs: list[int]) -> list[str]
 
 
 def main() -> None:
-    """Serves, and ends as the command line that was ordered."""
+    """Serves orders. Each child then runs the requested command line."""
     load_node()
     loop_factory()
     import crdtmesh.sdk.client.client  # noqa: F401 - commands load it as they start

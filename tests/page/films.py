@@ -1,4 +1,4 @@
-"""Actors whose calls the page shows: jobs that end when they are told to, and calls that fail without paper."""
+"""Actors for the web UI tests: jobs that end on request, and calls that fail until paper is supplied."""
 
 from __future__ import annotations
 

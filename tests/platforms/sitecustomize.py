@@ -48,7 +48,8 @@ def package_of(frame):
 
 
 def is_ours(frame):
-    return package_of(frame) in ("crdtmesh", "gossip", "__main__", "prometheus_client")  # the last has no such port
+    # Prometheus_client is included because it has no port of its own.
+    return package_of(frame) in ("crdtmesh", "gossip", "__main__", "prometheus_client")
 
 
 def show(module, name, value=AttributeError):

@@ -1,20 +1,20 @@
-"""Model of agreed states: tries every order of steps of a few activations on three voters, and names the first fault.
+"""Exhaustive model check of linearizable registers: a few activations on three voters, in every order of steps.
 
     python -m tests.property.agreement_model                  every scenario with all rules, a minute or more
     python -m tests.property.agreement_model --without RULE   the shortest history that goes wrong without a rule
 
-A value is written as the calls that made it: `ab` is what call b made of what call a had left. An activation asks the
-voters to promise its ballot, then writes one value after the other. What a voter answers is joined at the activation's
-node in the same step; a write reaches any node at any time, or never. A refused activation may take a higher ballot.
+A value is written as the calls that produced it: `ab` is the result of call b applied to the result of call a. An
+activation asks the voters to promise its ballot, and then writes values one after another. A voter's response is joined
+at the activation's node in the same step. A write may reach any node at any time, or never. A preempted activation may
+take a higher ballot.
 
-While a voter of commit a01a7e5 is there, nobody takes a ballot. Nodes hear at different moments that the last one was
-upgraded: so one activation may still go on without a ballot, which is below all others, when the next one takes one.
+Ballots are not used while a voter runs commit a01a7e5. Nodes learn at different times that the last such voter was
+upgraded, so one activation may still write without a ballot (which ranks lowest) while the next takes a ballot.
 
-In every state must hold:
-
+Invariants:
 - Of any two replies to callers, one builds on the other.
-- What a node reads after all writes have spread builds on every reply.
-- A call that was told `not_applied` is not in that value.
+- After all writes have replicated, the value that a node reads builds on every reply.
+- A call with the outcome `not_applied` is not in that value.
 """
 
 import argparse
@@ -43,9 +43,9 @@ RULES: Final = {
 
 
 class Scenario(NamedTuple):
-    """Activations in the order of their first ballots: (node, calls); the call `-` removes the state.
+    """Activations as (node, calls), in the order of their first ballots. The call `-` removes the state.
 
-    Where not all have heard of an upgrade, the first one begins without a ballot.
+    During an upgrade, the first activation starts without a ballot.
     """
 
     activations: tuple[tuple[int, str], ...]
@@ -54,7 +54,7 @@ class Scenario(NamedTuple):
 
 
 class Write(NamedTuple):
-    """One write of an activation; `over` are the writes that its node had, which it replaces."""
+    """One write of an activation. `over` is the set of writes that its node had, which this write replaces."""
 
     ballot: int
     number: int
@@ -64,7 +64,9 @@ class Write(NamedTuple):
 
 
 class Activation(NamedTuple):
-    """What an activation knows: its ballot, who promised it, its calls and writes so far, the last one's place."""
+    """An activation's ballot, the voters that promised it, its call and write counts, and the index of
+    its last write.
+    """
 
     ballot: int = 0
     promised_by: int = 0
@@ -74,7 +76,7 @@ class Activation(NamedTuple):
 
 
 class State(NamedTuple):
-    """Everything; sets of nodes and of writes are bits."""
+    """The whole model state. Sets of nodes and of writes are bit masks."""
 
     promises: tuple[int, ...]
     has: tuple[int, ...]
@@ -115,12 +117,12 @@ SHOWN_BY: Final = {
 
 
 def put(row: tuple, index: int, item: object) -> tuple:
-    """The row with another item at one place."""
+    """Returns a copy of the tuple with one item replaced."""
     return (*row[:index], item, *row[index + 1 :])
 
 
 class Model:
-    """The steps that a scenario allows, all rules but one in force."""
+    """Generates the steps of a scenario. The rule named by `without` is disabled."""
 
     def __init__(self, scenario: Scenario, without: str = "") -> None:
         self.scenario = scenario
@@ -128,19 +130,19 @@ class Model:
         self.shown = lru_cache(1 << 18)(self._shown)
 
     def start(self) -> State:
-        """Nothing has happened."""
+        """Returns the initial state."""
         none = (0,) * VOTERS
         return State(none, none, (Activation(),) * len(self.scenario.activations))
 
     def _shown(self, has: int, writes: tuple[Write, ...]) -> Write:
-        """What a node reads that has these writes."""
+        """Returns the value that a node with these writes reads."""
         seen = [write for place, write in enumerate(writes) if has >> place & 1]
         over = 0
         for write in seen:
             over |= write.over
         live = [write for place, write in enumerate(writes) if has >> place & 1 and not over >> place & 1]
         live = [write for write in live if not write.is_gap]
-        if self.without == "stamp":  # by a clock in its place: the last activation's is behind
+        if self.without == "stamp":  # order by a clock instead, and let the last activation's clock lag
             return max(live, key=lambda write: (write.number, -write.ballot), default=Write(0, 0, "", 0))
         return max(live, default=Write(0, 0, "", 0))
 
@@ -149,18 +151,18 @@ class Model:
         return self.shown(has, tuple(write for write, *_ in state.writes))
 
     def ballot(self, number: int, attempt: int) -> int:
-        """The ballot of an activation's attempt; every second attempt is above all first ones."""
+        """Returns the ballot of an activation's attempt. All second attempts rank above all first attempts."""
         place = self.scenario.activations[number][0] if self.without == "unique" else number
         return 1 + place + attempt * len(self.scenario.activations)
 
     def has_no_ballot(self, ballot: int) -> bool:
-        """Whether this lowest ballot stands for none."""
+        """Returns whether this is the lowest ballot, which represents writing without a ballot during an upgrade."""
         return self.scenario.is_upgrade and ballot == 1
 
     # --- steps
 
     def steps(self, state: State) -> Iterator[tuple[str, State]]:
-        """Everything that may happen next."""
+        """Yields every possible next step."""
         for number, activation in enumerate(state.activations):
             yield from self.prepare(state, number, activation)
             yield from self.write(state, number, activation)
@@ -196,7 +198,7 @@ class Model:
             yield f"{name} takes ballot {higher}", state._replace(activations=put(state.activations, number, again))
 
     def write(self, state: State, number: int, activation: Activation) -> Iterator[tuple[str, State]]:
-        """The activation does its next call; one that was done before changes nothing, and is written again."""
+        """The activation runs its next call. A duplicate call changes nothing, but the value is written again."""
         home, calls = self.scenario.activations[number]
         if activation.promised_by not in MAJORITY or activation.called == len(calls):
             return
@@ -246,7 +248,7 @@ class Model:
             yield f"n{voter} has {write.calls!r} of {'ABC'[number]}" + ", and confirms it" * (now != confirmed), after
 
     def settle(self, state: State, place: int) -> Iterator[tuple[str, State]]:
-        """The node of a call that no majority confirmed reads its fate from a value of a higher ballot."""
+        """Resolves an in-doubt write from a value with a higher ballot."""
         write, number, confirmed = state.writes[place]
         repeats = sum(write.calls[-1:] in calls for _, calls in self.scenario.activations)
         if confirmed in MAJORITY or write.calls[-1:] in state.denied or repeats != 1:
@@ -258,10 +260,10 @@ class Model:
                 text = f"{'ABC'[number]} tells the caller of {write.calls[-1]!r} that it was not applied"
                 yield text, state._replace(denied=state.denied + write.calls[-1])
 
-    # --- promises to callers
+    # --- invariants
 
     def fault(self, state: State) -> str:
-        """What is wrong in a state; empty when nothing is."""
+        """Describes the violated invariant, or returns an empty string."""
         every = (1 << len(state.writes)) - 1
         last = self.reads(state, every).calls
         if not state.fault and not last.startswith(state.told):
@@ -272,14 +274,14 @@ class Model:
 
 
 def tell(state: State, value: str) -> State:
-    """A caller is told of a value."""
+    """Records that a caller received this value."""
     if value.startswith(state.told) or state.told.startswith(value):
         return state._replace(told=max(value, state.told, key=len))
     return state._replace(fault=f"callers were told of {state.told!r}, and now of {value!r}")
 
 
 def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
-    """How many states there are, breadth first, and the shortest history to a fault; none when all is well."""
+    """Searches breadth first. Returns the number of states and the shortest history that ends in a fault, if any."""
     model = Model(scenario, without)
     start = model.start()
     came: dict[State, tuple[State, str] | None] = {start: None}

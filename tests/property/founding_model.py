@@ -1,18 +1,18 @@
-"""Model of how nodes become one mesh: tries every order of steps of a few nodes, and names the first fault.
+"""Exhaustive model check of mesh bootstrap: a few nodes, in every order of steps.
 
     python -m tests.property.founding_model                  every scenario with all rules, a minute
     python -m tests.property.founding_model --without RULE   the shortest history that goes wrong without a rule
 
-Each writer appends its letter to one value, under a ballot of its own; the later writer has the higher one. A message
-may come at any time, or never. Of two meshes that were founded by single nodes the first one is older. In every state
-must hold:
+Each writer appends its letter to one value under its own ballot, and later writers have higher ballots. A message may
+arrive at any time, or never. Of two single-node meshes, the one that was bootstrapped first is older.
 
-- What the callers of a mesh were told is one history: of any two replies, one builds on the other.
-- It is part of the value that stands in that mesh, and the mesh that was there first stays.
+Invariants:
+- The replies of a mesh form one history: of any two replies, one builds on the other.
+- That history is part of the mesh's winning value, and a mesh that existed at the start survives.
 - Without a partition, a mesh that has replied to a caller never yields.
-- When nothing is left to happen, all nodes are of one mesh, and count.
+- When no step remains, all nodes belong to one mesh and count toward quorum.
 
-Left out is what would go wrong: two new nodes that were not invited find each other, and not the mesh that was there.
+One case that would violate them is excluded: two new, uninvited nodes find each other but not the existing mesh.
 """
 
 import argparse
@@ -34,9 +34,9 @@ RULES: Final = {
 
 
 class Scenario(NamedTuple):
-    """Nodes, and by ballot who writes which letter; the first voters, and who of them has confirmed the first letter.
+    """The nodes, the writers in ballot order, the initial voters, and which of them confirmed the first letter.
 
-    Those who were `invited` by the first voter may have been alone before. Where `is_cut`, a look may find nobody.
+    Nodes that the first voter `invited` may have run alone before. With `is_cut`, discovery may find no peer.
     """
 
     nodes: int
@@ -48,9 +48,10 @@ class Scenario(NamedTuple):
 
 
 class Node(NamedTuple):
-    """A disk: its mesh, 0 for none; the voters it knows; the writes it has; the ballot that it has promised.
+    """A node's stored state: its mesh (0 for none), voter list, writes and promised ballot.
 
-    Under its present list `met` have told it what they had, and `new` that they have never counted.
+    Under its current list, `met` are the peers that it has caught up with, and `new` those that never counted toward
+    quorum.
     """
 
     mesh: int = 0
@@ -63,7 +64,9 @@ class Node(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A write in flight: it asks for promises, was made (1), is over (2); who has answered, and what they had."""
+    """A write's stage (0: collecting promises, 1: written, 2: finished), who has responded, and which
+    writes they had.
+    """
 
     stage: int = 0
     answered: int = 0
@@ -71,7 +74,10 @@ class Write(NamedTuple):
 
 
 class State(NamedTuple):
-    """Everything; `made` has for each write its value and what that replaced, `told` by mesh the longest answer."""
+    """The whole model state.
+
+    `made` has each write's value and what it replaced, and `told` each mesh's longest reply.
+    """
 
     nodes: tuple[Node, ...]
     writes: tuple[Write, ...]
@@ -102,7 +108,7 @@ SHOWN_BY: Final = {
 
 
 def put(row: tuple, index: int, item: object) -> tuple:
-    """The row with another item at one place."""
+    """Returns a copy of the tuple with one item replaced."""
     return (*row[:index], item, *row[index + 1 :])
 
 
@@ -113,10 +119,10 @@ def places(mask: int) -> list[int]:
 
 @lru_cache(1 << 18)
 def standing(has: int, made: tuple[tuple[str, int], ...]) -> tuple[int, str]:
-    """What is left of some writes, and the value that stands.
+    """Returns which of these writes are not replaced, and the winning value.
 
-    The writes are followed by the copies without a ballot that each node makes when it yields. A copy replaces its
-    write.
+    In the bit mask, the writes are followed by the copies without a ballot that each node makes when it yields. A copy
+    replaces its original.
     """
     count, gone = len(made), 0
     for place in places(has):
@@ -127,14 +133,14 @@ def standing(has: int, made: tuple[tuple[str, int], ...]) -> tuple[int, str]:
 
 
 class Model:
-    """The steps that a scenario allows, all rules but one in force."""
+    """Generates the steps of a scenario. The rule named by `without` is disabled."""
 
     def __init__(self, scenario: Scenario, without: str = "") -> None:
         self.scenario = scenario
         self.without = without
 
     def start(self) -> State:
-        """The first voters are mesh 1, if there are any."""
+        """Returns the initial state, in which the initial voters, if any, form mesh 1."""
         scenario = self.scenario
         voters = sum(1 << number for number in scenario.voters)
         nodes = [Node()] * scenario.nodes
@@ -149,7 +155,7 @@ class Model:
         return State(tuple(nodes), tuple(writes), tuple(made), tuple(told), min(1, voters))
 
     def steps(self, state: State) -> Iterator[tuple[str, State]]:
-        """Everything that may happen next."""
+        """Yields every possible next step."""
         for number, node in enumerate(state.nodes):
             yield from self.look(state, number, node)
             yield from self.hear(state, number, node)
@@ -159,7 +165,7 @@ class Model:
     # --- which mesh
 
     def rank(self, node: Node) -> int:
-        """Of two the lower one stands: a mesh of several, then the oldest."""
+        """Ranks a node's mesh. The lower rank wins: a mesh with several voters first, then the oldest."""
         return node.mesh if node.voters.bit_count() < 2 else 0
 
     def look(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
@@ -182,7 +188,7 @@ class Model:
                 yield self.give_way(state, number, node, mesh)
 
     def give_way(self, state: State, number: int, node: Node, mesh: int) -> tuple[str, State]:
-        """A node leaves the mesh that it is of, and joins another one."""
+        """A node leaves its mesh and joins another."""
         count, has = len(state.made), node.has
         if self.without != "lower":
             left, _ = standing(has, state.made)
@@ -199,7 +205,7 @@ class Model:
         return f"n{number} {'joins' if is_new else 'yields to'} mesh {mesh}", state
 
     def renew(self, state: State, number: int, node: Node) -> State:
-        """A node has another list: what was answered under the one before counts no more."""
+        """Discards the responses that a node collected under its previous voter list."""
         owners = zip(self.scenario.writers, state.writes, strict=True)
         writes = tuple(
             write._replace(answered=0, seen=0) if at == number and write.stage < 2 else write
@@ -207,10 +213,12 @@ class Model:
         )
         return state._replace(nodes=put(state.nodes, number, node._replace(met=0, new=0)), writes=writes)
 
-    # --- what passes between nodes
+    # --- messages between nodes
 
     def hear(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
-        """A node gets the list, what it lacks, and the word of others that it has caught up with them."""
+        """A node receives a peer's voter list and missing writes, or confirmation that it has caught up
+        with the peer.
+        """
         for place, other in enumerate(state.nodes):
             is_linked = other.mesh == node.mesh or self.without == "apart"
             if place == number or not (node.mesh and other.mesh and is_linked):
@@ -229,7 +237,7 @@ class Model:
                 yield text, state._replace(nodes=put(state.nodes, number, after))
 
     def catch_up(self, number: int, node: Node, place: int, other: Node) -> tuple[str, Node]:
-        """A node that does not count yet is told by another one what that has; it may be enough."""
+        """A node that does not count toward quorum yet catches up with a peer, which may be enough for it to count."""
         if other.counts:
             has, promised = node.has | other.has, max(node.promised, other.promised)
             node = node._replace(met=node.met | 1 << place, has=has, promised=promised)
@@ -246,7 +254,9 @@ class Model:
     # --- writes
 
     def write(self, state: State, number: int) -> Iterator[tuple[str, State]]:
-        """A writer has its ballot promised, writes, and has that confirmed, each by a majority of its list."""
+        """A writer collects promises, writes, and collects confirmations, each time from a majority of
+        its voter list.
+        """
         (at, letter), write = self.scenario.writers[number], state.writes[number]
         home = state.nodes[at]
         if write.stage > 1 or not home.mesh or not home.voters >> at & 1:
@@ -289,11 +299,11 @@ class Model:
             yield f"n{place} confirms {state.made[number][0]}", state
 
     def is_majority(self, nodes: int, voters: int) -> bool:
-        """Whether these are one of that list."""
+        """Returns whether these nodes are a majority of the voter list."""
         return 2 * (nodes & voters).bit_count() > voters.bit_count()
 
     def tell(self, state: State, number: int, mesh: int) -> State:
-        """The caller of a write is told the value."""
+        """Records that the caller of a write received the value."""
         value, before = state.made[number][0], state.told[mesh]
         state = state._replace(writes=put(state.writes, number, Write(2)))
         if not value.startswith(before) and not before.startswith(value):
@@ -301,7 +311,7 @@ class Model:
         return state._replace(told=put(state.told, mesh, max(value, before, key=len)))
 
     def fault(self, state: State, *, is_over: bool) -> str:
-        """What is wrong with a state; `is_over` when nothing is left to happen."""
+        """Describes the violated invariant, or returns an empty string. `is_over` means that no step remains."""
         for mesh, told in enumerate(state.told):
             members = [node for node in state.nodes if node.mesh == mesh]
             has = 0
@@ -317,7 +327,7 @@ class Model:
 
 
 def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
-    """How many states there are, breadth first, and the shortest history to a fault; none when all is well."""
+    """Searches breadth first. Returns the number of states and the shortest history that ends in a fault, if any."""
     model = Model(scenario, without)
     came: dict[State, tuple[State, str] | None] = {model.start(): None}
     queue = list(came)

@@ -1,9 +1,8 @@
-"""Random histories of a few replicas, and what the entries must be at their end.
+"""Random histories of a few replicas, with a specification of their final entries.
 
-A history is drawn from its seed: updates, turns of the disks, losses, repeats, reorderings, cut links, crashes with and
-without the disk, and indexes that forget what others lack. At its end all replicas are repaired; then each entry must
-be what a plain function of the operations says, by what each operation had seen: the events that its replica had
-applied.
+A seed determines the history: updates, disk syncs, lost, duplicated and reordered messages, partitions, crashes with
+and without the disk, and indexes that trim events that peers still lack. At the end all replicas are repaired. Each
+entry must then equal a pure function of the operations and of the events that each operation had observed.
 """
 
 from __future__ import annotations
@@ -35,12 +34,12 @@ class Done:
 
 @dataclass
 class History:
-    """One history; `run` plays it to its end.
+    """One random history, which `run` executes.
 
     Attributes:
-        seed: all else is drawn from it.
-        crashes: how often nodes crash, beside 10 for updates.
-        steps: how long it is.
+        seed: determines all random draws.
+        crashes: the weight of crashes among the steps. Updates have the weight 10.
+        steps: the number of steps.
     """
 
     seed: int
@@ -74,7 +73,7 @@ class History:
         self.mesh.connect_all()
 
     def run(self) -> list[str]:
-        """What went wrong; nothing if all is well."""
+        """Executes the history and returns the problems found."""
         for _ in range(self.steps):
             self._step()
         for name in self.names:
@@ -160,10 +159,10 @@ class History:
         self.mesh.disconnect(name, other)
         self.mesh.connect(name, other)
 
-    # --- what must be
+    # --- checks
 
     def _check_disk(self, name: str) -> list[str]:
-        """A restart brings everything back."""
+        """Checks that a restart restores the whole state."""
         self.mesh[name].sync(now_ns=self.mesh.now_ns)
         before = self.mesh[name].replica.digest(SYSTEM), applied_of(self.mesh[name].replica, SYSTEM)
         self.mesh.restart(name)
@@ -197,9 +196,9 @@ class History:
         return amount
 
     def _elements(self, survived: list[Done]) -> set[object]:
-        """Add-wins: an element is in when an add of it was seen by no removal of it.
+        """Add-wins semantics: an element is present if some add of it was not observed by any removal of it.
 
-        A removal also sees the adds that its adds saw: a later add of an element takes the place of the earlier ones.
+        A removal also observes the adds that its observed adds had observed, because a later add replaces earlier adds.
         """
         beaten: set[int] = set()
         for removed in survived:

@@ -1,19 +1,18 @@
-"""Model of outbox calls: tries every order of the steps of two activations, and reports the first fault.
+"""Exhaustive model check of outbox calls: two activations, in every order of steps.
 
     python -m tests.property.kept_call_model --without RULE   the shortest history that goes wrong without a rule
 
-Activation A does the calls `a` and `b`, and B, which takes over, does `a` again, `b` and `c`: whoever asked A and was
-told nothing asks B. Each of them leaves a call to another actor. A value is written as the calls that made it. That
-values have one order is taken from `agreement_model`: one counts when a majority has confirmed it, the newest
-activation alone gets that, and it builds on all that was confirmed before. Who stops takes no more steps.
+Activation A runs the calls `a` and `b`. B takes over and runs `a`, `b` and `c`, because callers that got no reply from
+A retry at B. Each turn makes an outbox call to another actor. A value is written as the calls that produced it. The
+order of values is assumed from `agreement_model`: a value takes effect when a majority confirms it, only the newest
+activation gets confirmations, and it builds on all confirmed values. A stopped activation takes no more steps.
 
-In every state must hold:
-
+Invariants:
 - An outbox call runs only if its turn takes effect, and only once.
-- When a caller was told "done", its turn's outbox call has run, or is stored where the target's owner finds it.
+- If a caller received "done", its turn's outbox call has run or is stored where the target's owner finds it.
 
-The last two rules are for schedules (`Ticks`): both sides of a partition claim the actor, and one of them has
-a majority. A tick runs once, and one that was taken is not lost.
+The last two rules concern schedules (`Ticks`). Both sides of a partition claim the actor, and one side has a majority.
+Each occurrence runs once, and a claimed occurrence is not lost.
 """
 
 import argparse
@@ -37,13 +36,13 @@ ASKED: Final = ("ab", "abc")
 
 
 class Value(NamedTuple):
-    """A value: the calls that made it, and those of them whose own calls it has inside."""
+    """A value: the calls that produced it, and the subset whose outbox calls are still embedded in it."""
 
     log: str = ""
     inside: str = ""
 
     def done(self, call: str, *, is_inside: bool) -> "Value":
-        """What a turn makes of it."""
+        """Returns the value after a turn has run this call."""
         return Value(self.log + call, self.inside + call * is_inside)
 
     def without(self, call: str) -> "Value":
@@ -52,9 +51,9 @@ class Value(NamedTuple):
 
 
 class Activation(NamedTuple):
-    """What an activation has written, after what it found; how much of that is confirmed; how many calls it did.
+    """An activation's values (the one that it found, then its writes), how many are confirmed, and its call count.
 
-    Only where a rule is left out does its node alone know of calls that are still to be kept: `memory`.
+    `memory` holds outbox calls that only its node knows. It is used only if a rule is disabled.
     """
 
     values: tuple[Value, ...] = (Value(),)
@@ -63,7 +62,7 @@ class Activation(NamedTuple):
     memory: str = ""
 
     def writing(self, value: Value) -> "Activation":
-        """It with one more value."""
+        """Returns a copy with one more written value."""
         return self._replace(values=(*self.values, value))
 
     @property
@@ -76,9 +75,10 @@ TICKS: Final = 2
 
 
 class Ticks(NamedTuple):
-    """A schedule: the last tick that each side of a partition knows to be taken, the larger side first.
+    """A schedule: the last occurrence that each side of a partition knows to be claimed, with the larger side first.
 
-    Only without the rule `chain` does a node take a tick, and keep its call by a later write: `halfway`.
+    `halfway` is an occurrence that is claimed but whose call is not stored yet. It occurs only without the rule
+    `chain`.
     """
 
     taken: tuple[int, int] = (0, 0)
@@ -87,7 +87,7 @@ class Ticks(NamedTuple):
     made: tuple[int, ...] = ()
 
     def steps(self, without: str) -> Iterator[tuple[str, "Ticks"]]:
-        """What can happen next."""
+        """Yields every possible next step."""
         larger, smaller = self.taken
         if larger < TICKS and not self.halfway:
             tick, after = larger + 1, self._replace(taken=(larger + 1, smaller))
@@ -107,7 +107,7 @@ class Ticks(NamedTuple):
 
     @property
     def fault(self) -> str:
-        """What must not be; empty when all is well."""
+        """Describes the violated invariant, or returns an empty string."""
         lost = {*range(1, self.taken[0] + 1)} - {*self.made} - self.kept - {self.halfway}
         if lost:
             return f"nobody runs tick {min(lost)} any more"
@@ -118,7 +118,7 @@ Step = tuple[str, "Mesh"]
 
 
 class Mesh(NamedTuple):
-    """One state of everything: calls by the letters of the turns that left them."""
+    """The whole model state. An outbox call is named by the letter of the turn that made it."""
 
     activations: tuple[Activation, ...] = (Activation(),)
     kept: frozenset[str] = frozenset()
@@ -126,7 +126,7 @@ class Mesh(NamedTuple):
     told: frozenset[str] = frozenset()
 
     def steps(self, without: str) -> Iterator[Step]:
-        """What can happen next."""
+        """Yields every possible next step."""
         for number in range(len(self.activations)):
             yield from self._turns(number, without)
             yield from self._moves(number, without)
@@ -192,7 +192,7 @@ class Mesh(NamedTuple):
 
     @property
     def fault(self) -> str:
-        """What must not be; empty when all is well."""
+        """Describes the violated invariant, or returns an empty string."""
         counting = next((each.counting for each in reversed(self.activations) if each.counting), Value())
         if early := {*self.made} - {*counting.log}:
             return f"what {sorted(early)} left is done, and what counts is {counting.log!r}"
@@ -205,7 +205,7 @@ State = Mesh | Ticks
 
 
 def search(without: str = "") -> tuple[int, list[str]]:
-    """Breadth first: how many states there are, and the shortest way to a wrong one, empty if there is none."""
+    """Searches breadth first. Returns the number of states and the shortest history that ends in a fault, if any."""
     starts: list[State] = [Ticks(), Mesh()]
     came: dict[State, tuple[State, str] | None] = dict.fromkeys(starts)
     queue = starts
@@ -228,7 +228,7 @@ def _way(came: dict[State, tuple[State, str] | None], state: State) -> list[str]
 
 
 def main() -> int:
-    """Prints what was found; 1 for a fault."""
+    """Prints the result, and returns 1 if there is a fault."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     count, history = search(parser.parse_args().without)

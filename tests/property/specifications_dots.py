@@ -1,6 +1,7 @@
-"""The meaning of grow-only, exact, multi-value, flag and remove-wins types, as functions of a history; what is drawn.
+"""Specifications of the grow-only, exact, multi-value, flag and remove-wins types, and their operation strategies.
 
-An event is *kept* while no removal has seen it, and *maximal* while no event that supersedes it has.
+Each specification is a pure function of a history. An event is *kept* if no removal has observed it, and *maximal* if
+no superseding event has observed it.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ FIRST_OPERATIONS: dict[str, tuple[str, PlainValue]] = {
 
 
 def in_order(history: History) -> list[Event]:
-    """The events, each after those it has seen, also where a map shows a nested type less of what was seen."""
+    """Sorts events causally, also if a map shows a nested type only some of the events that each event observed."""
     depths: dict[Event, int] = {}
 
     def depth(event: Event) -> int:
@@ -88,23 +89,23 @@ def exact_counter(history: History) -> PlainValue:
 
 
 def mv_register(history: History) -> PlainValue:
-    """The distinct values of the writes, resolving ones too, that no write and no clear has seen."""
+    """The distinct values of the writes (including `resolve`) that no other write or clear has observed."""
     return _elements({event.element for event in _maximal(history) if event.operation.name in {"set", "resolve"}})
 
 
 def ew_flag(history: History) -> PlainValue:
-    """On while there is an enable that no disable has seen."""
+    """True if some enable was not observed by any disable."""
     return bool(_kept(history, "enable", "disable"))
 
 
 def dw_flag(history: History) -> PlainValue:
-    """On while an enable is maximal and no disable is."""
+    """True if some enable is maximal and no disable is."""
     names = {event.operation.name for event in _maximal(history)}
     return "enable" in names and "disable" not in names
 
 
 def rw_set(history: History) -> PlainValue:
-    """The elements of which an add is maximal and no removal is, among what concerns the element."""
+    """The elements that have a maximal add and no maximal removal among their own events."""
     alive = set()
     named: list[Any] = [event for event in history if event.operation.name != "reset"]
     for element in {event.element for event in named}:

@@ -1,8 +1,8 @@
-"""The meaning of a JSON document as a function of a history, and what is drawn.
+"""Specification of a JSON document as a pure function of a history, and its operation strategies.
 
-The model replays each event on what the events it had seen left: it notes what the event writes, and which earlier
-writes that it saw it does away with. What is left of a history are the writes that no event of it did away with. Lists
-are put in order by exact fractions in nested tuples. It knows no dots, contexts, bytes, joins or indices.
+The model replays each event on the result of the events that it observed, and records which writes the event adds and
+which it removes. A history's value consists of the writes that no event removed. Lists are ordered by exact fractions
+in nested tuples. The model uses no dots, contexts, bytes, joins or indexes.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from crdtmesh.testing.strategies import operation
 from crdtmesh.testing.worlds import REPLICA_IDS
 from tests.property.specifications_dots import in_order
 
-# --- what is drawn
+# --- strategies
 
 _scalars = st.sampled_from([1, True, "1"])
 _values = st.one_of(
@@ -72,7 +72,7 @@ _LEFT_OF, _AT, _RIGHT_OF = 0, 1, 2
 
 @dataclass(frozen=True, eq=False)
 class Element:
-    """A list element, which is itself and nothing else."""
+    """A list element, compared by identity."""
 
     position: Position
     owner: bytes
@@ -80,7 +80,7 @@ class Element:
 
     @property
     def rank(self) -> tuple[Position, bytes, int]:
-        """What orders elements that stand at one place."""
+        """The sort key for elements at the same position."""
         return self.position, self.owner, self.age
 
 
@@ -99,7 +99,7 @@ class Write:
 
 
 class View:
-    """What some writes look like."""
+    """The document that a set of writes represents."""
 
     def __init__(self, writes: Iterable[Write]) -> None:
         self.writes = list(writes)
@@ -113,11 +113,11 @@ class View:
         return [write for write in self.writes if write.path == path and write.kind == kind]
 
     def is_there(self, path: Path) -> bool:
-        """Whether anything is to be seen at a path."""
+        """Returns whether anything is visible at a path."""
         return not path or any(write.kind != "place" for write in self.under(path))
 
     def steps(self, path: Path, kind: type) -> list[Any]:
-        """What visible things hang under a path."""
+        """Returns the visible children of a path that are of one kind."""
         each = {write.path[len(path)]: None for write in self.under(path) if len(write.path) > len(path)}
         return [step for step in each if isinstance(step, kind) and self.is_there((*path, step))]
 
@@ -130,7 +130,7 @@ class View:
         return not self.is_object(path) and bool(self.at(path, "list") or self.steps(path, Element))
 
     def place(self, path: Path, element: Element) -> Position:
-        """Where an element stands."""
+        """Returns an element's current position."""
         return max((move.place for move in self.at((*path, element), "place")), default=element.position)
 
     def order(self, path: Path) -> list[Element]:
@@ -146,7 +146,7 @@ class View:
         return values.decode(max(write.rank for write in self.at(path, "scalar"))[2])
 
     def find(self, asked: Sequence[str | int]) -> Path | None:
-        """The path that keys and indices mean; None where they lead through what is no object."""
+        """Resolves keys and indexes to a path. Returns None if they lead through a value of the wrong kind."""
         path: Path = ()
         for step in asked:
             if isinstance(step, int):
@@ -173,13 +173,13 @@ class Replay:
             self.run(event, self.view(event.seen))
 
     def view(self, events: Iterable[Event]) -> View:
-        """What is left of the writes of some events, in their own eyes."""
+        """Returns the writes of these events that none of these events removed."""
         events = list(events)
         gone = {write for event in events for write in self.gone[event]}
         return View(write for event in events for write in self.made[event] if write not in gone)
 
     def run(self, event: Event, view: View) -> None:
-        """Note what an event writes and does away with."""
+        """Records the writes that an event adds and removes."""
         name, arguments = event.operation.name, event.operation.arguments
         gone = self.gone[event]
         if name == "clear":
@@ -213,14 +213,14 @@ class Replay:
         self.write(event, path, value)
 
     def make_way(self, event: Event, view: View, path: Path) -> None:
-        """Make the objects above a path that are not there."""
+        """Creates the missing parent objects of a path."""
         for length in range(1, len(path)):
             made = [write for write in self.made[event] if write.path == path[:length]]
             if not view.is_there(path[:length]) and not made:
                 self.made[event].append(Write(path[:length], "object"))
 
     def write(self, event: Event, path: Path, value: PlainValue) -> None:
-        """Note the writes of a value."""
+        """Records the writes that make up a value."""
         made = self.made[event]
         if isinstance(value, Mapping):
             made.append(Write(path, "object"))
@@ -241,7 +241,7 @@ class Replay:
         return Element(position, REPLICA_IDS[event.at], self.ages[event.at])
 
     def time(self, event: Event) -> int:
-        """Its wall clock, or just beyond the greatest time of a scalar that it has seen."""
+        """Returns an event's hybrid time: its wall clock, or just after the latest scalar that it observed."""
         seen = [self.times[other] + 1 for other in event.seen if other in self.times]
         return self.times.setdefault(event, max([event.now_ms << 16, *seen]))
 
@@ -265,7 +265,7 @@ class Replay:
     def make_room(
         self, event: Event, view: View, path: Path, order: Sequence[Element], at: int, count: int
     ) -> list[Position]:
-        """Positions before an index; elements there that stand where the one before them does move behind those."""
+        """Returns new positions before an index. Elements that share their predecessor's position move after them."""
         if not count:
             return []
         owner = REPLICA_IDS[event.at]
@@ -275,20 +275,20 @@ class Replay:
         while at and end < len(order) and places[end] == places[at - 1]:
             end += 1
         positions = [between([*places[:at], *places[end:]], [*ages[:at], *ages[end:]], at, owner[:4])]
-        while len(positions) < count + end - at:  # typed on, with nothing newer in sight
+        while len(positions) < count + end - at:  # continued typing, with no newer element nearby
             positions.append(_placed(positions[-1], places[end] if end < len(places) else None, owner[:4], "left"))
         for element, place in zip(order[at:end], positions[count:], strict=True):
             self.place(event, view, (*path, element), place)
         return positions[:count]
 
     def place(self, event: Event, view: View, path: Path, place: Position) -> None:
-        """Note that an element was taken somewhere."""
+        """Records that an element was moved."""
         self.gone[event] += view.at(path, "place")
         self.made[event].append(Write(path, "place", place=place))
 
 
 def between(places: Sequence[Position], ages: Sequence[int], at: int, tag: bytes) -> Position:
-    """A position before the element at an index, given where elements stand and when the writer made them."""
+    """Returns a position before the element at an index, given the elements' positions and ages."""
     padded = [0, 0, *ages, 0, 0]
     left_left, left, right, right_right = padded[at : at + 4]
     bias = "middle"
@@ -319,7 +319,7 @@ def _placed(left: Position | None, right: Position | None, tag: bytes, bias: str
 
 
 def _number_in(position: Position | None, run: Position, tag: bytes) -> Fraction | None:
-    """The number of a run that a position is at or hangs on."""
+    """Returns the number within a run of positions at which this position is located or nested."""
     if position is None or position[: len(run)] != run or len(position) == len(run) or position[len(run)][0] != tag:
         return None
     return position[len(run)][1]
@@ -338,7 +338,7 @@ def _number(low: Fraction | None, high: Fraction | None, bias: str) -> Fraction:
 
 
 def json_document(history: History) -> PlainValue:
-    """What is left of the writes, read as a document."""
+    """Reads the surviving writes as a document."""
     return Replay(history).view(history).read()
 
 
@@ -349,12 +349,12 @@ SPECIFICATIONS = {"JsonDocument": json_document}
 
 
 def holds_anything(history: History) -> bool:
-    """Whether anything is left of what a history wrote, read or not."""
+    """Returns whether any write of the history survives, visible or not."""
     return bool(Replay(history).view(history).writes)
 
 
 def writes_a_scalar(operation: Operation) -> bool:
-    """Whether an operation writes something that has a time."""
+    """Returns whether an operation writes a scalar, which carries a timestamp."""
 
     def has_scalar(value: PlainValue) -> bool:
         if isinstance(value, Mapping):
@@ -365,7 +365,7 @@ def writes_a_scalar(operation: Operation) -> bool:
 
 
 def likely_operation(rng: random.Random, value: Mapping[str, Any]) -> Operation:
-    """An operation that has an effect on a document that reads as `value`, most of the time."""
+    """Draws an operation that will probably have an effect on a document with this value."""
     paths: list[tuple[list[Any], Any]] = list(_paths_in(value))
     lists = [path for path, held in paths if isinstance(held, tuple)]
     new: Any = rng.choice([1, True, "1", {}, [], {"k": 1}, [1, 2], [{"k": [3]}]])

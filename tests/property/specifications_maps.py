@@ -1,4 +1,4 @@
-"""The meaning of maps as a function of a history: per entry that of the nested type, with removals as its own reset."""
+"""Specifications of the maps. Each entry follows its nested type's specification, with key removals as resets."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ SUMS: dict[str, st.SearchStrategy[tuple[Any, ...]]] = {
 
 
 def _leaf(kinds: dict[str, st.SearchStrategy[tuple[Any, ...]]], name: str) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Updates of two of these types, the same two throughout one history, so that they meet."""
+    """Draws updates of two of these types. One history uses the same two types throughout, so that they conflict."""
 
     def of(which: int) -> st.SearchStrategy[tuple[Any, ...]]:
         kind = st.shared(st.sampled_from(sorted(kinds)), key=f"{name} {which}")
@@ -169,12 +169,12 @@ def _about(history: History, key: str, kind: str) -> set[Event]:
 
 
 def _unseen(events: Collection[Event], others: Collection[Event]) -> frozenset[Event]:
-    """Those events that none of the others has seen."""
+    """Returns the events that none of `others` has observed."""
     return frozenset(event for event in events if not any(event in other.seen for other in others))
 
 
 def _inner(kind: str, seen_by: Mapping[Event, Collection[Event]]) -> History:
-    """What events mean to the nested type, each with which of the others it builds on."""
+    """Translates map events into a history of the nested type."""
     inner: dict[Event, Event] = {}
     for event in in_order(frozenset(seen_by)):
         meant = Operation(RESETS[kind])
@@ -185,7 +185,7 @@ def _inner(kind: str, seen_by: Mapping[Event, Collection[Event]]) -> History:
 
 
 def _is_stamped(operation: Operation) -> bool:
-    """Whether an operation of a map writes something that has a time."""
+    """Returns whether a map operation writes a value with a timestamp."""
     if operation.name != "update":
         return False
     kind, *inner = operation.arguments[1:]
@@ -198,7 +198,7 @@ def _is_stamped(operation: Operation) -> bool:
 
 
 def _clocked(history: History) -> History:
-    """The history with each write at its hybrid time: its wall clock, or just beyond the writes of any key it saw."""
+    """Gives each write its hybrid time: its wall clock, or just after the writes of any key that it observed."""
     times: dict[Event, int] = {}
     clocked: dict[Event, Event] = {}
     for event in in_order(history):
@@ -223,7 +223,7 @@ _THERE_WITHOUT_A_VALUE = {
 
 
 def _is_there(kind: str, history: History, value: PlainValue) -> bool:
-    """Whether anything is live: a counter at zero is, and a set that only knows of removals, if removals win there."""
+    """Returns whether an entry is live. A counter at zero is live, and so is a remove-wins set with only removals."""
     if kind == "Text":
         return text.holds_anything(history)
     if kind == "JsonDocument":
@@ -256,7 +256,7 @@ class Maps:
         return cast("PlainValue", read)
 
     def or_map(self, history: History) -> PlainValue:
-        """Each entry as its type reads its updates, with every removal of the key as the type's own reset."""
+        """Each entry is its nested type's value of its updates. Removing the key acts as that type's reset."""
 
         def meaning(history: History, key: str, kind: str) -> History:
             about = _about(history, key, kind)
@@ -265,7 +265,7 @@ class Maps:
         return self._read(history, meaning)
 
     def uw_map(self, history: History) -> PlainValue:
-        """Each entry as its type reads the updates that nothing has replaced or removed, and those these build on.
+        """Each entry is its nested type's value of the updates that were not replaced or removed, and their ancestors.
 
         Removals do not reach the nested type at all.
         """
@@ -284,10 +284,10 @@ class Maps:
         return self._read(history, meaning)
 
     def rw_map(self, history: History) -> PlainValue:
-        """Each entry as its type reads the updates that have seen every removal of the key that stands.
+        """Each entry is its nested type's value of the updates that observed every active removal of the key.
 
-        A removal stands while no later one and no reset has seen it. What its replica has seen beaten and then updated
-        is gone permanently.
+        A removal is active until a later removal or a reset observes it. An update that lost is gone permanently once a
+        replica that observed the loss updates the key.
         """
 
         def meaning(history: History, key: str, kind: str) -> History:
@@ -348,7 +348,7 @@ def counter_map(counter: Specification) -> Specification:
 
 
 def lww_map(history: History) -> PlainValue:
-    """For each key, of the puts that nothing about the key has seen, the one with the greatest time; ids break ties."""
+    """For each key, the latest put that no other event of that key has observed. Replica ids break ties."""
 
     @cache
     def time(put: Event) -> int:
@@ -377,7 +377,7 @@ FIRST_OPERATIONS["ORMultiMap"] = ("add_binding", ("k", "x"))
 
 
 def multi_map(set_of: Specification) -> Specification:
-    """A set of pairs: what removes a key, and what a put leaves out, is the removal of each pair that it has seen."""
+    """A set of (key, value) pairs. Removing a key, or omitting values in a put, removes the observed pairs."""
 
     def meant(event: Event, held: PlainValue) -> list[Operation]:
         name, arguments = event.operation.name, event.operation.arguments

@@ -1,4 +1,4 @@
-"""The meaning of registers of one winner, two-phase sets, votes and bounded counters, as functions of a history."""
+"""Specifications of single-winner registers, two-phase sets, votes and bounded counters as functions of a history."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def min_register(history: History) -> PlainValue:
 
 
 def two_phase_set(history: History) -> PlainValue:
-    """The elements with an add and no removal, as far as no reset has seen them."""
+    """The elements that have an add and no removal, ignoring events that a reset has observed."""
     added = {event.element for event in _kept(history, "add", "reset")}
     removed = {event.element for event in _kept(history, "remove", "reset")}
     return tuple(values.decode(element) for element in sorted(added - removed))
@@ -74,7 +74,7 @@ def vote(history: History) -> PlainValue:
 
 
 def bounded_counter(history: History) -> PlainValue:
-    """Bookkeeping: increments create, decrements destroy, transfers move, and heirs answer for whom they reclaimed."""
+    """Increments create rights, decrements destroy them, transfers move them, and a reclaim inherits them."""
     held: Counter[str] = Counter()
     for event in history:
         own = REPLICA_IDS[event.at].hex()
@@ -93,7 +93,7 @@ def bounded_counter(history: History) -> PlainValue:
 
 
 def winning_claims(history: History) -> dict[str, Event]:
-    """Replica id to the claim on it that holds: of those in the longest line of claims that saw each other, one."""
+    """Returns the winning reclaim for each replica id: the one at the end of the longest causal chain of reclaims."""
 
     def rank(claim: Event) -> tuple[int, bytes]:
         before = [rank(other)[0] for other in claim.seen if _is_claim_on(other, claim.operation.arguments[0])]
@@ -110,7 +110,7 @@ def _is_claim_on(event: Event, gone: PlainValue) -> bool:
 
 
 def _heir(history: History, replica: str) -> str:
-    """The end of a replica's line of heirs; of replicas that took each other for gone, the one of the least id."""
+    """Returns the replica that finally inherits a replica's rights. In a cycle of reclaims, the least id inherits."""
     heirs = {gone: REPLICA_IDS[claim.at].hex() for gone, claim in winning_claims(history).items()}
     line = [replica]
     while line[-1] in heirs:

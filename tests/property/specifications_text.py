@@ -1,7 +1,7 @@
-"""The meaning of a text as a function of a history, and what is drawn.
+"""Specification of a text as a function of a history, and its operation strategies.
 
-Which text is there, and which updates make it, is decided here by what events had seen. How the library orders
-characters is not ours to specify: each event is replayed in a document of the library that has what the event had seen.
+This module decides which text exists and which updates belong to it. Character order is left to the Yjs library: each
+event is replayed in a library document that contains the events that it observed.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ FIRST_OPERATIONS: dict[str, tuple[str, PlainValue]] = {"Text": ("insert", (0, "x
 
 
 class _Replay:
-    """The texts of a history, each named by who began it, and what each event wrote."""
+    """The texts of a history, each named after its creator, and the update that each event wrote."""
 
     def __init__(self, history: History) -> None:
         self.begun: dict[Event, Home] = {}
@@ -46,13 +46,13 @@ class _Replay:
             self.run(event)
 
     def home(self, view: History) -> Home | None:
-        """Of the texts that nothing which ends texts has seen, the one with the least name."""
+        """Returns the text with the least name among those that no `clear` or `set` has observed."""
         ends = list(filter(_is_end, view))
         begun = [event for event in self.begun if event in view and not any(event in end.seen for end in ends)]
         return min((self.begun[event] for event in begun), default=None)
 
     def open(self, home: Home, view: History, client: int) -> Sequence:
-        """A text with what a view has of it."""
+        """Opens a text with the updates that a view contains."""
         sequence = Sequence(client)
         for event in in_order(view & self.wrote.keys()):
             if self.wrote[event][0] == home:
@@ -78,12 +78,12 @@ class _Replay:
 
 
 def _is_end(event: Event) -> bool:
-    """Whether it does away with all texts that it has seen."""
+    """Returns whether the event removes all texts that it observed."""
     return event.operation.name in {"clear", "set"}
 
 
 def holds_anything(history: History) -> bool:
-    """Whether anything is left of what a history wrote, read or not."""
+    """Returns whether any write of the history survives, visible or not."""
     wrote = _Replay(history).wrote
     return any(not any(event in end.seen for end in filter(_is_end, history)) for event in wrote)
 

@@ -1,7 +1,7 @@
-"""The meaning of a Yjs document as a function of a history, and what is drawn.
+"""Specification of a Yjs document as a function of a history, and its operation strategies.
 
-The library says what updates make together: it gets those that no clear has seen. What is drawn are the updates of two
-editors, which build on each other's, in any order and several times.
+The Yjs library merges the updates that no clear has observed. The strategies draw causally dependent updates of two
+editors, in any order and with duplicates.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class _Editor:
         self.doc.observe(lambda event: self.updates.append(event.update))
 
     def read(self, other: _Editor) -> None:
-        """Take in what another one has."""
+        """Merges another editor's updates."""
         before = len(self.updates)
         self.doc.apply_update(other.doc.get_update())
         del self.updates[before:]
@@ -66,7 +66,7 @@ FIRST_OPERATIONS: dict[str, tuple[str, PlainValue]] = {"YDocument": ("merge", (U
 
 
 def _standing(history: History) -> frozenset[Event]:
-    """The merges that no clear has seen, also those that a rewriting has which no clear has seen."""
+    """Returns the merges that no clear has observed, including those contained in a surviving rewrite."""
     clears = [event for event in history if event.operation.name == "clear"]
     found = [event for event in history - {*clears} if not any(event in clear.seen for clear in clears)]
     merges = frozenset(event for event in found if event.operation.name == "merge")
@@ -74,9 +74,9 @@ def _standing(history: History) -> frozenset[Event]:
 
 
 def document(history: History) -> PlainValue:
-    """What the library makes of the updates that stand, in the one form that equal documents have."""
+    """Merges the surviving updates with the library, and returns the canonical form of the document."""
     doc: Doc[Any] = Doc(client_id=1)
-    # In the order in which they were written: what waits in the library depends on the order in which it came.
+    # Apply them in the order of writing, because the library's pending updates depend on the order of arrival.
     updates = (cast("bytes", event.operation.arguments[0]) for event in _standing(history))
     for update in sorted(updates, key=UPDATES.index):
         doc.apply_update(update)

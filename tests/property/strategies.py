@@ -1,4 +1,4 @@
-"""What the property tests draw: plain values, operations of every data type, and worlds of the test kit by type name.
+"""Hypothesis strategies for plain values, the operations of every data type, and the test kit's worlds.
 
 A new data type is added to `OPERATIONS`; `test_crdt_registry.py` fails until it is.
 """

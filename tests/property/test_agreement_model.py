@@ -1,4 +1,4 @@
-"""The rules by which activations agree on one state: each is needed, and together they are enough."""
+"""The consensus rules for opaque state: each rule is necessary, and together they are sufficient."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What every data type reads as and is asked for has a JSON form and a protobuf form, and comes back from them."""
+"""The values and operations of every data type survive a round trip through JSON and through protobuf."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ few = settings(max_examples=20)
 
 
 def _as_json(value: PlainValue) -> Any:
-    """What JSON can tell of a value: sequences are lists, bytes are hexadecimal digits, infinities are texts."""
+    """Returns a value as JSON represents it: sequences as lists, bytes as hexadecimal, and infinities as strings."""
     if isinstance(value, tuple | list):
         return [_as_json(each) for each in value]
     if isinstance(value, dict):
@@ -42,7 +42,7 @@ def _refuse(constant: str) -> Any:
 
 
 def _strictly(text: str) -> Any:
-    """What a parser makes of a text that takes JSON to the letter."""
+    """Parses strict JSON, which has no NaN or Infinity."""
     return json.loads(text, parse_constant=_refuse)
 
 

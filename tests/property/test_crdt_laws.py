@@ -73,7 +73,7 @@ def decomposition_is_irredundant(world: World, a: State, b: State, c: State, dat
 
 
 def difference_is_least(world: World, a: State, b: State, c: State, data: st.DataObject) -> None:
-    """The difference of a and b is the least that brings b up to a."""
+    """The difference of a and b is the least delta that brings b up to a."""
     law.difference_is_least(world, a, b, c)
 
 
@@ -102,7 +102,7 @@ def arguments_are_left_alone(world: World, a: State, b: State, c: State, data: s
     held = Delta(world.data_type.absorb(copied, a.context, b)[0], joined.context)
     world.data_type.value(a.store)
     world.data_type.restrict(a.store, b.context.__contains__)
-    for state in (joined, held):  # what was handed out may change without touching what it was made from
+    for state in (joined, held):  # mutating a result must not affect its source
         for operation in data.draw(st.lists(OPERATIONS[world.data_type.name], max_size=3)):
             delta, _ = law.mutate(world, state, operation)
             if delta is not None:
@@ -145,7 +145,7 @@ LAWS: Sequence[Law] = (
 @laws
 @given(data=st.data())
 def test_every_law_holds_in_every_world(name: str, data: st.DataObject) -> None:
-    """One world and three states of it for all laws: drawing them takes several times as long as the laws do."""
+    """All laws share one world and three states, because drawing them takes several times longer than checking."""
     world = data.draw(worlds(name))
     a, b, c = (data.draw(states_of(world)) for _ in range(3))
     for each in LAWS:
@@ -155,7 +155,7 @@ def test_every_law_holds_in_every_world(name: str, data: st.DataObject) -> None:
 @laws
 @given(data=st.data())
 def test_large_set_absorbs_by_index_what_it_would_join(data: st.DataObject) -> None:
-    """Sets beyond a few elements find removed dots by index; the worlds above are too small to get there."""
+    """Large sets find removed dots through an index, which the small worlds above never use."""
     world = World(registry.get("ORSet"))
     for filler in range(24):
         delta = world.replicas[filler % 3].apply(Operation("add", (f"filler {filler}",)))
@@ -181,7 +181,7 @@ def test_large_set_absorbs_by_index_what_it_would_join(data: st.DataObject) -> N
 
 @given(data=st.data())
 def test_one_dot_under_two_elements_still_converges(data: st.DataObject) -> None:
-    """A replica id used twice can bring this about; whoever joins what, in whatever order, must end up equal."""
+    """A reused replica id can cause this. Replicas must still converge in any order of joins."""
     world = World(registry.get("ORSet"))
     dot = world.replicas[0].apply(Operation("add", ("mine",)))
     assert dot is not None

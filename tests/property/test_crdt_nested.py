@@ -1,7 +1,7 @@
-"""The meaning of every type two maps deep: what replicas read of it, with keys removed at both levels.
+"""Checks every type against its specification when nested two maps deep, with key removals at both levels.
 
-What is drawn are all operations of the type, under few keys of a map in a map of any kind, removals of a key of either
-map, and what forgets all of either; deltas arrive with gaps, as in `crdtmesh.testing.histories`.
+The strategies draw the type's operations under a few keys, and removals and resets of either map. Deltas arrive with
+gaps, as in `crdtmesh.testing.histories`.
 """
 
 from __future__ import annotations

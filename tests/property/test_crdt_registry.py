@@ -1,4 +1,4 @@
-"""No data type without all that a type must have, and no import of what a pure type must not load."""
+"""Every data type has the required tests and documentation, and pure types import no forbidden module."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ def _is_in(module: Any) -> Callable[[str], bool]:
 
 
 def _has_page(name: str) -> bool:
-    """A page that names every operation and what it reads as, with concurrent operations drawn."""
+    """Returns whether the type's page lists every operation and its value, and has a diagram
+    of concurrent operations.
+    """
     page = PAGES.get(f"# {name}", "")
     is_whole = "─ sync" in page and "reads as" in page.lower()
     operations = registry.get(name).operations.items()
@@ -38,7 +40,7 @@ def _has_page(name: str) -> bool:
 
 
 def _has_faults(name: str) -> bool:
-    """Faults in the module of the type, or in one that serves it alone."""
+    """Returns whether the mutation tests have faults in the type's module, or in a module that only this type uses."""
     module = type(registry.get(name)).__module__
     its_own = {module, *(f"crdtmesh.crdts.{part}" for part, types in plant.TYPES.items() if types == (name,))}
     return any(fault.module in its_own for fault in CRDTS)

@@ -1,6 +1,6 @@
-"""The meaning of every data type, as a pure function of a history, against what its replicas read.
+"""Compares what replicas read with each type's specification, which is a pure function of the history.
 
-The functions below know nothing of dots, contexts or stores. How histories are made: `crdtmesh.testing.histories`.
+The specifications use no dots, contexts or stores. `crdtmesh.testing.histories` generates the histories.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def pn_counter(history: History) -> PlainValue:
 
 
 def or_set(history: History) -> PlainValue:
-    """The elements of which some add was seen by no removal of them and no clear."""
+    """The elements that have an add that no removal or clear has observed."""
 
     def removes(event: Event, element: bytes) -> bool:
         name = event.operation.name
@@ -179,7 +179,7 @@ def test_specification_tells_operations_apart(name: str) -> None:
 
 @EACH_TYPE
 def test_first_operation_has_the_effect_that_its_specification_says(name: str) -> None:
-    """Histories leave out what a type refuses; one that refuses everything would agree with an empty history."""
+    """Histories skip rejected operations, so a type that rejects everything would match an empty history."""
     state = State(registry.get(name), ReplicaTable(), replica_id=REPLICA_IDS[0])
     event = _first_event(name)
     assert state.apply(event.operation, now_ms=event.now_ms) is not None
@@ -189,7 +189,7 @@ def test_first_operation_has_the_effect_that_its_specification_says(name: str) -
 @pytest.mark.parametrize("name", ["JsonDocument"])
 @pytest.mark.parametrize("seed", range(12))
 def test_long_histories_read_what_the_history_says(name: str, seed: int) -> None:
-    """What is drawn above is short; lists that are edited by all meet more of what can happen."""
+    """The histories above are short. Long histories with a shared list reach more cases."""
     rng = random.Random(seed)
     recorder = Recorder(registry.get(name))
     recorder.take(Step(0, Operation("set", ([], {"l": [1, 2, 3], "k": {"l": []}})), 0, 0))

@@ -1,4 +1,4 @@
-"""The codec: what is written comes back, bytes from anywhere do no harm, and only canonical forms are read."""
+"""The CRDT codec round-trips all states, survives arbitrary bytes, and accepts only canonical encodings."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ def _list(*items: Any) -> msgpack.ExtType:
 
 
 def _content(*store: Any) -> bytes:
-    """A nested state of one dot, as a map that keeps whole contents has it."""
+    """Encodes a nested state with one dot, as a map that stores whole values does."""
     return _message(*ONE, *store)
 
 
 def _read_or_refuse(name: str, data: bytes) -> None:
-    """Anything is refused with a CodecError, or is a state that can be used."""
+    """Checks that the bytes either raise `CodecError` or decode to a usable state."""
     table = ReplicaTable(capacity=8)
     data_type = registry.get(name)
     try:
@@ -64,7 +64,7 @@ def _read_or_refuse(name: str, data: bytes) -> None:
 
 
 def _typed(value: Any) -> Any:
-    """A form in which Python's equality tells the types of a value apart."""
+    """Tags a value with its types, so that `==` distinguishes values such as 1 and True."""
     if isinstance(value, list | tuple):
         return "list", tuple(_typed(item) for item in value)
     if isinstance(value, dict):
@@ -395,7 +395,7 @@ def test_message_with_more_replicas_than_the_table_takes_is_refused() -> None:
 
 
 def _long(*items: Any) -> bytes:
-    """Items and 10,000 zeros."""
+    """Encodes these items followed by 10,000 zeros."""
     return _message(*items, *bytes(10_000))
 
 
@@ -450,7 +450,7 @@ def test_header_of_a_message_is_the_shortest_one(count: int) -> None:
 
 
 def test_context_of_a_whole_replica_costs_neither_time_nor_memory() -> None:
-    """A peer may claim to know 2**44 dots; joining that must walk what is there, not what is claimed."""
+    """A peer may claim 2**44 dots. The cost of the join must depend on the stored dots, not on the claim."""
     table = ReplicaTable()
     data_type = registry.get("ORSet")
     everything = deltas.decode_delta(data_type, _message(FORMAT, A, 1, 0, 0, 0, N_MAX - 1, 0), table)
@@ -464,7 +464,7 @@ def test_context_of_a_whole_replica_costs_neither_time_nor_memory() -> None:
 
 
 def _reader_of_two_intervals(*items: Any) -> Reader:
-    """The items are the replica's place, the number of intervals less one, and a gap and a length for each."""
+    """The items are the replica's index, the number of intervals minus one, and a gap and a length per interval."""
     return Reader([FORMAT, b"a" * 16, 1, *items], ReplicaTable())
 
 

@@ -1,4 +1,4 @@
-"""The rules by which nodes become one mesh: each is needed, and together they are enough."""
+"""The rules for bootstrapping a mesh: each rule is necessary, and together they are sufficient."""
 
 import pytest
 

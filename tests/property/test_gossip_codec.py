@@ -1,4 +1,4 @@
-"""Whatever we send can be read back, and whatever comes in is either a message or a counted refusal."""
+"""Every gossip message round-trips, and any input is either decoded or rejected and counted."""
 
 import json
 from pathlib import Path

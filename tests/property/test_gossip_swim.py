@@ -1,4 +1,4 @@
-"""A machine that is fed anything: it never raises, and only admitted claims change its table."""
+"""For any input, the SWIM state machine never raises, and only admitted claims change its member table."""
 
 from dataclasses import replace
 from random import Random

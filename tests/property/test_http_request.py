@@ -1,4 +1,4 @@
-"""The reader of usual HTTP requests: whatever it takes, aiohttp reads the same from the same bytes."""
+"""The fast HTTP request parser agrees with aiohttp on every request that it accepts."""
 
 from __future__ import annotations
 

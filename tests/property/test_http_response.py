@@ -1,4 +1,4 @@
-"""The reader of HTTP answers: any split reads the same, and no bytes make it fail in another way than its own."""
+"""The HTTP response parser gives the same result for any chunking, and raises only its declared error."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def read(pieces: list[bytes]) -> Answer | str | None:
 
 @st.composite
 def answers(draw: st.DrawFn) -> tuple[bytes, Answer]:
-    """An answer, and its bytes."""
+    """Draws a response and its encoding."""
     status = draw(st.sampled_from([200, 400, 404, 500, 503]))
     body = draw(st.binary(max_size=600))
     head = b"HTTP/1.1 %d Some Reason\r\n" % status

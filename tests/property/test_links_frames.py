@@ -1,4 +1,4 @@
-"""Frames: what is encoded comes back whatever the chunks, and hostile bytes do no harm."""
+"""Frames round-trip with any chunking, and hostile bytes are rejected safely."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def test_any_body_is_a_frame_that_encodes_again_or_a_typed_error(body: bytes) ->
         assert CloseReason.MALFORMED is frame.reason
         assert frame.detail.isprintable()
         assert len(frame.detail) < 200
-    elif not isinstance(frame, Goodbye):  # its reason may be one of a later version
+    elif not isinstance(frame, Goodbye):  # its reason may come from a later version
         assert frame == decode(encode(frame)[4:])
 
 

@@ -1,4 +1,4 @@
-"""Sessions under hostile bytes and any traffic: they never raise, hold bounded memory, lose and reorder nothing."""
+"""Link sessions never raise, use bounded memory, and neither lose nor reorder messages, also with hostile bytes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ OPTIONS = LinkOptions(
 A = LinkIdentity(cluster="c", node="a", start_id=b"A" * 16)
 B = LinkIdentity(cluster="c", node="b", start_id=b"B" * 16)
 ENCODER = FrameEncoder()
-# What an honest dialler may say, each frame on its own: the raw material of hostile streams.
+# Valid frames of a dialler, from which the hostile streams are built.
 HELLO = LinkSession(OPTIONS, A, dials=True, now_ns=0).take_outgoing()
 HONEST = [
     HELLO,
@@ -38,7 +38,7 @@ HONEST = [
 
 
 def feed(data: bytes, cuts: list[int]) -> tuple[State, Closed]:
-    """How an accepting session stood after `data` in pieces, admitting whoever asked, and how it then ended."""
+    """Feeds `data` in pieces to an accepting session that admits any peer. Returns its state and how it then closed."""
     session = LinkSession(OPTIONS, B, dials=False, now_ns=0)
     events: list[Event] = []
     ends = [0, *sorted(cut % (len(data) + 1) for cut in cuts), len(data)]

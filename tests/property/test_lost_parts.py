@@ -1,4 +1,4 @@
-"""What two replicas that applied the same have lost, each something else: both get all of it back, of every type."""
+"""Two replicas with the same applied set have each lost different data. Repair restores both, for every type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The last changes of an entry of every type read as the entry did, in whatever order its events came."""
+"""The recent changes of an entry show the values that it had, for every type and any order of events."""
 
 from __future__ import annotations
 

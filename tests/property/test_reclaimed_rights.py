@@ -1,4 +1,4 @@
-"""What `reclaim` may cost a bounded counter: nothing when it is true, and no more than its rule says otherwise."""
+"""A correct `reclaim` never overdraws a bounded counter, and a mistaken one only within the documented bound."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ class Run:
         self.state: State[BoundedStore] = State(BOUNDED_COUNTER, table, replica_id=replica_id)
 
     def rights_of(self, run: Run) -> int:
-        """What a run may spend, as far as this one knows."""
+        """Returns what `run` may spend, according to this replica."""
         return BOUNDED_COUNTER.rights(self.state.delta().store).get(run.replica_id, 0)
 
     def reclaim(self, gone: Run) -> None:
-        """Takes over what a run held that is over."""
+        """Takes over the rights of a run that has ended."""
         self.state.apply(Operation("reclaim", (gone.replica_id.hex(),)))
 
     def act(self, name: str, amount: int, other: Run) -> int:
-        """Does something, if it may, and answers how much was spent or given away."""
+        """Performs an operation if it is allowed, and returns the amount spent or transferred."""
         if name == "hear":
             self.state.join(other.state)
             return 0

@@ -20,7 +20,7 @@ EXAMPLES = settings.get_profile(settings.get_current_profile_name()).max_example
 
 
 def events_of(world: World) -> list[Event]:
-    """The deltas of a world as events: the dots of each are those that none before it names."""
+    """Converts a world's deltas to events. Each event owns the dots that no earlier delta contains."""
     name = EntryName("key", world.data_type.name)
     seen = CausalContext(world.table)
     events = []
@@ -45,7 +45,7 @@ def test_repair_equals_the_join_of_whole_states_and_sends_only_news(name: str, d
     world = data.draw(worlds(name))
     events = events_of(world)
     chosen = data.draw(st.lists(st.integers(0, 3), min_size=len(events), max_size=len(events)))
-    # 0 and 1: one side has it; 2: both; 3: neither. So both have gaps.
+    # 0: only the sender has the event, 1: only the receiver, 2: both, 3: neither. So both sides have gaps.
     sender = shard_of(world, b"s" * 16, [event for event, who in zip(events, chosen, strict=True) if who in (0, 2)])
     receiver = shard_of(world, b"r" * 16, [event for event, who in zip(events, chosen, strict=True) if who in (1, 2)])
     entry, had = sender.entries.find(("key", name)), receiver.entries.find(("key", name))

@@ -1,4 +1,4 @@
-"""Random histories end as a plain function of their operations says, and broken rules of repair are noticed by that."""
+"""Random histories end in the state that their specification gives, and this check detects broken repair rules."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.unit.crdtmesh.replication import mesh
 
 HISTORIES = 2_000 if os.environ.get("TESTS_HYPOTHESIS_PROFILE") == "deep" else 200
 
-# A planted fault must show within so many histories.
+# A planted fault must be detected within this many histories.
 CAUGHT_WITHIN = 400
 
 
@@ -40,7 +40,7 @@ def test_histories_converge_to_their_specification() -> None:
 
 
 def repair_without_base(patch: pytest.MonkeyPatch) -> None:
-    """Rule C: the context of a repaired entry reaches below what both have."""
+    """Plants a fault: the context of a repaired entry also covers dots that both sides already have."""
 
     def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)
@@ -51,7 +51,7 @@ def repair_without_base(patch: pytest.MonkeyPatch) -> None:
 
 
 def repair_as_if_nothing_was_kept(patch: pytest.MonkeyPatch) -> None:
-    """What both hold is left out of a repair, and so it is left out of what the repair speaks for."""
+    """Plants a fault: a repair's context covers the dots that it omits because both sides hold them."""
 
     def without_kept(state: Any, theirs: CausalContext, kept: list[int]) -> Any:
         return original(state, theirs, [])
@@ -61,7 +61,7 @@ def repair_as_if_nothing_was_kept(patch: pytest.MonkeyPatch) -> None:
 
 
 def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:
-    """Rule D: a peer that lacks what was forgotten gets the whole shard."""
+    """Violates the rule that a peer that lacks trimmed dots gets the whole shard."""
 
     def compare(self: Any, vectors: Any, source: str, *, is_back: bool) -> None:
         lows = [shard.low for shard, _ in vectors]
@@ -78,7 +78,7 @@ def repair_below_the_trim_mark(patch: pytest.MonkeyPatch) -> None:
 
 
 def take_over_with_the_first_chunk(patch: pytest.MonkeyPatch) -> None:
-    """Rule D: contexts count only when the shard is covered."""
+    """Violates the rule that a transfer's contexts apply only after the whole shard has arrived."""
 
     def stage(self: OutgoingTransfer, *arguments: Any) -> Any:
         self.is_done = True
@@ -89,7 +89,7 @@ def take_over_with_the_first_chunk(patch: pytest.MonkeyPatch) -> None:
 
 
 def take_over_without_the_known(patch: pytest.MonkeyPatch) -> None:
-    """Rule D: absorbing E without C still diverges."""
+    """Plants a fault: a shard transfer merges the applied set but not the known set."""
 
     def take_over(self: Shard, offered: Any, states: Any, **rest: Any) -> Any:
         nothing = CausalContext(self.table)
@@ -100,7 +100,7 @@ def take_over_without_the_known(patch: pytest.MonkeyPatch) -> None:
 
 
 def keep_what_the_sender_lacks(patch: pytest.MonkeyPatch) -> None:
-    """An entry of a bucket that was sent, and was not among those sent, is bottom at the sender."""
+    """Violates the rule that an entry missing from a transferred bucket is empty at the sender."""
 
     def take_over(self: Shard, offered: Any, states: Any, *, is_sent: Any) -> Any:
         return original(self, offered, states, is_sent=lambda entry: False)
@@ -110,12 +110,12 @@ def keep_what_the_sender_lacks(patch: pytest.MonkeyPatch) -> None:
 
 
 def forget_what_changed_meanwhile(patch: pytest.MonkeyPatch) -> None:
-    """What changed since the offer goes with the last chunk, whose E speaks for it."""
+    """Violates the rule that the last chunk carries the changes since the offer, which its applied set covers."""
     patch.setattr(OutgoingTransfer, "_changed", lambda self: [])
 
 
 def trim_above_what_was_applied(patch: pytest.MonkeyPatch) -> None:
-    """L is part of E."""
+    """Violates the rule that the trim point lies within the applied set."""
 
     def prefixes(context: CausalContext) -> CausalContext:
         bounds = []
@@ -128,7 +128,7 @@ def trim_above_what_was_applied(patch: pytest.MonkeyPatch) -> None:
 
 
 def write_a_checkpoint_without_its_context(patch: pytest.MonkeyPatch) -> None:
-    """Entries and E on disk stand beside the C that speaks for them."""
+    """Violates the rule that a checkpoint stores the known set together with the entries and the applied set."""
 
     def begin(self: Checkpoints, *arguments: Any) -> None:
         original(self, *arguments)
@@ -139,7 +139,7 @@ def write_a_checkpoint_without_its_context(patch: pytest.MonkeyPatch) -> None:
 
 
 def log_a_takeover_without_its_chunks(patch: pytest.MonkeyPatch) -> None:
-    """What was taken over is in the log, whole."""
+    """Violates the rule that a received shard transfer is logged completely."""
 
     def take(self: Stagings, shard: Shard) -> Any:
         return original(self, shard)._replace(messages=())
@@ -149,7 +149,7 @@ def log_a_takeover_without_its_chunks(patch: pytest.MonkeyPatch) -> None:
 
 
 def keep_chunks_that_are_outdated(patch: pytest.MonkeyPatch) -> None:
-    """Of an earlier handover only what is still the same at the sender is kept."""
+    """Violates the rule that a resumed transfer keeps only the chunks that are unchanged at the sender."""
 
     def resume(self: Staging, earlier: Staging) -> None:
         earlier._done = {bucket: self._bucket_hashes[bucket] for bucket in earlier._done}
@@ -181,7 +181,7 @@ def test_planted_fault_is_noticed(plant: Callable[[pytest.MonkeyPatch], None], m
         try:
             # Every other history is full of crashes.
             problems = History(seed, crashes=1 + seed % 2 * 5).run()
-        except Exception as error:  # a broken rule may break others, down to one that is checked
+        except Exception as error:  # a broken rule may also trip an internal check
             problems = [repr(error)]
         if problems:
             print(f"{plant.__name__}: noticed by history {seed}: {problems[0]}")

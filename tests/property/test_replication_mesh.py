@@ -1,7 +1,7 @@
-"""Any history of updates, losses, repeats, reorderings, trimmings, partial syncs and crashes ends in equal replicas.
+"""Replicas converge after any history of updates, message faults, trimming, partial syncs and crashes.
 
-Checked at the end of each history, after repair: all digests are equal, every acknowledged update is there, and no
-update counts twice. At every step: E is part of C, every live dot is in C, and the index has every dot of C.
+After the final repair, all digests are equal, every acknowledged update is present, and no update is applied twice. At
+every step, the known set contains the applied set and every live dot, and the index has every dot of the known set.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class MeshMachine(RuleBasedStateMachine):
         self.in_flight: list[tuple[str, SendTo]] = []
         self.written = 0
         self.counted = 0
-        # By node, since its last crash: what each ticket wrote. Acknowledged ones move to `promised`.
+        # Each node's unacknowledged writes since its last crash, by ticket. Acknowledged writes move to `promised`.
         self.open: dict[str, dict[int, tuple[str, int]]] = {name: {} for name in NAMES}
         self.promised: list[tuple[str, int]] = []
 
@@ -128,7 +128,7 @@ class MeshMachine(RuleBasedStateMachine):
 
     @rule(name=names)
     def forget_all(self, name: str) -> None:
-        """Hits a limit of the index: it forgets also what others lack."""
+        """Simulates the index's size limit, which also trims events that peers lack."""
         self.mesh.forget_all(name)
 
     @rule(name=names, other=names)

@@ -1,4 +1,4 @@
-"""Changes of a vector bring the whole of it, whatever the intervals and whatever tables both sides have."""
+"""A delta-encoded vector restores the whole vector, for any intervals and any replica tables."""
 
 from __future__ import annotations
 

@@ -77,9 +77,9 @@ class Party:
             self.watches[number] = None
         elif kind == 7 and watch.queue and rng.random() < 0.5:
             if rng.random() < 0.5:
-                desk.watches.advance(watch)  # written, and lost on the way: its reader comes back without it
+                desk.watches.advance(watch)  # sent but lost, so the reader resumes without it
             else:
-                batch = watch.queue[0]  # it came, and the connection broke before the write returned
+                batch = watch.queue[0]  # delivered, but the connection broke before the write returned
                 reader.receive(batch, desk.watches.token(watch, batch))
             desk.watches.park(watch, now_ns=self.mesh.now_ns)
             self.watches[number] = None
@@ -94,7 +94,7 @@ class Party:
         return watch
 
     def end(self) -> None:
-        """All read to the end; what they know is what there is."""
+        """Drains all watches, and checks that each reader's view equals the state."""
         self.mesh.drain()
         for number, reader in enumerate(self.readers):
             watch = self.watches[number] or self.open(number)

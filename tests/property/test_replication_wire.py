@@ -1,4 +1,4 @@
-"""No bytes of a peer make a replica raise, and bytes that it refuses change nothing."""
+"""No payload from a peer makes a replica raise, and a rejected payload changes nothing."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, 
 
 
 def recorded() -> tuple[Mesh, list[bytes]]:
-    """A mesh of two that disagree, and one payload of each kind for `b`."""
+    """Returns two diverged replicas, and one payload of each kind for `b`."""
     mesh = Mesh("ab")
     mesh.connect_all()
     mesh.drain()
@@ -42,7 +42,7 @@ def recorded() -> tuple[Mesh, list[bytes]]:
 
 
 def recorded_of_levels() -> list[bytes]:
-    """One payload and more of each kind by which voters are asked and answer."""
+    """Returns at least one payload of each kind of quorum request and response."""
     mesh = Mesh("ab")
     mesh.update("a", LIST, add("milk"))
     mesh.connect_all()
@@ -58,7 +58,7 @@ def recorded_of_levels() -> list[bytes]:
 
 
 def recorded_of_ballots() -> list[bytes]:
-    """Promises, a refused one among them, a write that is confirmed under its ballot, and a disk that is lost."""
+    """Returns payloads for granted and refused promises, a write confirmed under a ballot, and a lost disk."""
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.drain()
@@ -69,10 +69,10 @@ def recorded_of_ballots() -> list[bytes]:
     assert ballot is not None
     mesh.write_under("a", PRICE, ballot, Operation("set", (1,)), ticket="write")
     payloads += record(mesh)
-    for name in "bc":  # one of them has promised nothing, and asks unsuccessfully for a low one
+    for name in "bc":  # one of them has promised nothing, and requests a ballot that is too low
         mesh.prepare(name, PRICE, ticket="low", ballot=Ballot(1, bytes(16)))
         payloads += record(mesh)
-    mesh.restart("c", keep_disk=False)  # and is told what the others have promised
+    mesh.restart("c", keep_disk=False)  # it then learns what the others have promised
     for name in "ab":
         mesh.connect(name, "c")
     payloads += record(mesh)
@@ -81,7 +81,7 @@ def recorded_of_ballots() -> list[bytes]:
 
 
 def record(mesh: Mesh) -> list[bytes]:
-    """Delivers everything until nothing moves, and gives what that was."""
+    """Delivers messages until the mesh is quiet, and returns their payloads."""
     payloads = []
     is_moving = True
     while is_moving:
@@ -96,7 +96,7 @@ def record(mesh: Mesh) -> list[bytes]:
 
 
 def half_handed_over() -> tuple[Mesh, list[bytes]]:
-    """A mesh in which `a` hands over a shard to `b`, its last chunk not yet delivered; and what was sent so far."""
+    """Returns a mesh in which a shard transfer from `a` to `b` lacks only its last chunk, and the payloads so far."""
     mesh = Mesh("ab", options=ReplicationOptions(audit_interval_ns=SECOND_NS))
     mesh.update("a", LIST, add("milk"), add("eggs"), remove("milk"))
     mesh.update("b", LIST, add("milk"))
@@ -117,7 +117,7 @@ def half_handed_over() -> tuple[Mesh, list[bytes]]:
 
 
 def recorded_of_shards() -> list[bytes]:
-    """One payload of each kind by which a whole shard is handed over and audited, and the row of the log."""
+    """Returns one payload of each kind used by shard transfers and audits, and the transfer's log row."""
     mesh, payloads = half_handed_over()
     mesh.deliver("a", SendTo("b", payloads[-1]))
     payloads += record(mesh)
@@ -127,7 +127,7 @@ def recorded_of_shards() -> list[bytes]:
 
 
 def recorded_of_explaining() -> list[bytes]:
-    """A question what a peer knows of a key, and its answer."""
+    """Returns the request and the response that explain a key at a peer."""
     mesh, _ = recorded()
     mesh["a"].replica.explain_at("b", LIST, ticket="t", timeout_ns=SECOND_NS, now_ns=mesh.now_ns)
     return record(mesh)
@@ -140,7 +140,7 @@ RECORDED = [
     *recorded_of_shards(),
     *recorded_of_explaining(),
 ]
-# Changes of vectors that were never sent, with a replica id that is new here.
+# A delta against vectors that were never sent, with an unknown replica id.
 VECTORS_OF_CHANGES = bytes.fromhex(
     "00130f0473686f709b02c410f5b165224a58b791df6af1d8303e61cdc404edeab218011b010000000200"
 )
@@ -163,7 +163,7 @@ def damaged(draw: st.DrawFn, payloads: Sequence[bytes] = RECORDED) -> bytes:
     return bytes(payload)
 
 
-# A repair of a shard that there is not, by a replica id that nobody has.
+# A repair for a shard that does not exist, from an unknown replica id.
 @example(
     b'\x00\x14\x0f\x04shop\xdc\x00\x15\x02\xc4\x10\x00\x00\xf5\xb1e"JX\xb7\x91\xdfj\xf1\xd80>a\xcd\x01'
     b"\x00\x00\x00\x00\x00\x00\x00\x01\xa5stock\xa9PNCounter\x00\xff\x00\x00\x01\x00\x01\x00"
@@ -186,7 +186,7 @@ def test_refused_payload_changes_nothing_and_none_raises(payload: bytes) -> None
     if mesh["b"].of(Rejected):
         after_refusal = replica.summary()
         if {"stale_repair", "stale_vectors"} & set(mesh.rejections("b")):
-            # It builds on what is not here, but was understood, so the replica ids in it are known from here on.
+            # The message was parsed before it was rejected for a missing base, so its replica ids are now known.
             after_refusal = [
                 each._replace(replica_ids=before[0][at].replica_ids) for at, each in enumerate(after_refusal)
             ]

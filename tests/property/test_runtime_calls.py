@@ -1,7 +1,7 @@
-"""Each call gets exactly one outcome, and the outcome is true of the state.
+"""Each call gets exactly one outcome, and that outcome agrees with the state.
 
-Two linked nodes with the production cores, hosts that come, go, work and break, disks that lag, links that fall,
-callers that give up. Every `add` adds an element that names its call, so the set says which calls were applied.
+Two linked nodes run the production cores, with hosts that connect, disconnect and fail, slow disks, broken links and
+callers that cancel. Every `add` adds an element that names its call, so the set shows which calls were applied.
 """
 
 import json
@@ -20,7 +20,7 @@ HOSTS_MAX = 2
 
 
 class Calls(RuleBasedStateMachine):
-    """What callers are told, whatever happens."""
+    """State machine that checks the outcomes of calls under faults."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -34,7 +34,7 @@ class Calls(RuleBasedStateMachine):
         self.added: dict[str, tuple[Node, int]] = {}
         self.removed: set[str] = set()
         self.others: list[tuple[Node, int]] = []
-        # A look at the list -> what it must see: what its node had acknowledged before it was asked.
+        # For each read of the list, the elements that it must see because its node had acknowledged them.
         self.looks: dict[tuple[str, int], set[str]] = {}
         self.cancelled: set[tuple[str, int]] = set()
 
@@ -119,16 +119,16 @@ class Calls(RuleBasedStateMachine):
     def lose(self, data: st.DataObject) -> None:
         host = self.connected.pop(data.draw(st.integers(min_value=0, max_value=len(self.connected) - 1)))
         host.node.lose(host)
-        # Its node's calls may now run at the peer, which hears of what was acknowledged here only by and by.
+        # This node's calls may now run at the peer, which learns of acknowledged writes only eventually.
         for (name, call), _ in list(self.looks.items()):
             if name == host.node.name and host.node.outcome(call) is None:
                 del self.looks[name, call]
 
-    # --- the world
+    # --- environment
 
     @rule()
     def publish(self) -> None:
-        """What the nodes offer becomes known; it may be out of date until then."""
+        """Exchanges the lists of hosted actors, which may be stale until then."""
         a, b = self.nodes.values()
         a.runtime.remote_offers_changed({"b": b.runtime.offers()})
         b.runtime.remote_offers_changed({"a": a.runtime.offers()})
@@ -161,7 +161,7 @@ class Calls(RuleBasedStateMachine):
         if not is_held:
             node.sync()
 
-    # --- what must hold
+    # --- invariants
 
     def calls(self) -> list[tuple[Node, int]]:
         return [*self.added.values(), *self.others]
@@ -190,7 +190,7 @@ class Calls(RuleBasedStateMachine):
         }
 
     def teardown(self) -> None:
-        """Everything heals and comes to its end; then the books must balance."""
+        """Heals all faults, finishes all calls, and checks their outcomes against the state."""
         nodes = list(self.nodes.values())
         for node in nodes:
             node.is_disk_held = False
@@ -226,7 +226,7 @@ class Calls(RuleBasedStateMachine):
         assert not values[0] & self._undone()
 
     def _check_copies(self) -> None:
-        """After one more turn the host that ran it has what the node has."""
+        """Checks that after one more turn, the host's copy of the state equals the node's."""
         for name, node in self.nodes.items():
             if not any(host.node is node for host in self.connected):
                 continue

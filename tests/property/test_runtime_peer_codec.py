@@ -1,4 +1,4 @@
-"""What nodes send each other about calls: a round trip gives back the same, and no bytes crash the decoder."""
+"""Call messages between nodes survive a round trip, and no bytes crash the decoder."""
 
 from contextlib import suppress
 
@@ -23,12 +23,12 @@ EXTRAS = st.none() | st.builds(
     scheduled_ms=st.just(0),
     by=st.just(""),
     is_kept=st.just(False),
-    guard=st.none(),  # stays on its node, like the three fields before it
+    guard=st.none(),  # not sent to peers, like the three fields before it
 )
 CALLS = st.tuples(
     NUMBERS, ADDRESSES, NAMES, NAMES, st.binary(max_size=16), st.integers(min_value=0, max_value=(1 << 32) - 1), EXTRAS
 )
-# Between nodes a refusal stands in the message.
+# Between nodes, a refusal is encoded in the message text.
 FAILURES = st.builds(CallFailure, NUMBERS, st.sampled_from(ErrorCode), st.sampled_from(Outcome), NAMES, st.just(""))
 JUNK = st.recursive(
     st.none()

@@ -1,4 +1,4 @@
-"""The users' test kit: what is right passes, and each kind of wrong type is caught."""
+"""The users' test kit accepts correct types and catches each kind of incorrect type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Turns to HTTP hosts: written by hand as protobuf writes them, and answers of any bytes fail in one way only."""
+"""The hand-written encoder for turns of HTTP hosts matches protobuf, and bad responses raise only one error type."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_a_turn_is_written_as_protobuf_writes_it(
 
     written = ActorInvocation.FromString(encode_turn(actor, action, type_url, payload, extra=extra, state=update))
 
-    # An id without any name is no field when written by hand, and an empty one when protobuf was asked to set it.
+    # The hand-written encoder omits an empty actor id, whereas protobuf writes an empty field.
     for message in (expected, written):
         message.actor.SetInParent()
         message.current_context.self.SetInParent()

@@ -1,4 +1,4 @@
-"""The rules by which voter lists change: each is needed, and together they are enough."""
+"""The rules for changing voter lists: each rule is necessary, and together they are sufficient."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The rules by which nodes are taken off the voter list: each is needed, and together they are enough."""
+"""The rules for removing voters: each rule is necessary, and together they are sufficient."""
 
 import pytest
 

@@ -1,17 +1,17 @@
-"""Model of changing voter lists: tries every order of steps while nodes join and disks are lost; names the first fault.
+"""Exhaustive model check of voter lists while nodes join and disks are lost, in every order of steps.
 
     python -m tests.property.voter_list_model                  every scenario with all rules, some minutes
     python -m tests.property.voter_list_model --without RULE   the shortest history that goes wrong without a rule
 
-A voter list holds *seats*: the name of a node with the id that the disk wrote beside it. Lists are joined like all
-replicated state, so two nodes may differ for a while. One node writes a value, another one has a higher ballot
-promised; each counts answers of a majority of the list that it knows. In every state must hold:
+A voter list holds registrations (`Seats`): a node's name with the id of its disk. Lists are CRDTs, so two nodes may
+differ for a while. One node writes a value while another collects promises for a higher ballot. Each needs responses
+from a majority of the list that it knows.
 
-- If both have their majority, one of those who promised had the value: the second activation builds on it.
+Invariant: if both reach a majority, some node that promised had the value, so the second activation builds on it.
 
-A node that knows nobody begins a list of its own. For a disk that was lost this must do no harm, and is tried here. New
-nodes join the list that is there, or (`are_early`) have had a link to a voter, and find each other before they know the
-list. Two meshes that grew apart, and meet, are not in this model.
+A node that knows no peer starts its own list. The model checks that this is safe after a lost disk. New nodes either
+join the existing list or, with `are_early`, have had a link to a voter and find each other before they know the list.
+The model does not cover two separate meshes that meet.
 """
 
 import argparse
@@ -31,9 +31,10 @@ RULES: Final = {
 
 
 class Scenario(NamedTuple):
-    """Who votes at first, who joins, whose disk may be lost; the writer, and the node of the higher ballot.
+    """The initial voters, the joining nodes, the disks that may be lost, the writer, and the rival with a higher
+    ballot.
 
-    Those who join may be early: they have met a voter, and don't know the list yet. One of them is no majority.
+    Joining nodes may be early: they have met a voter but do not know the list yet. One such node alone is no majority.
     """
 
     voters: tuple[int, ...]
@@ -45,25 +46,26 @@ class Scenario(NamedTuple):
 
 
 class Seats(NamedTuple):
-    """A voter list: seats that were ever taken, and those that another one replaced."""
+    """A voter list: all registrations ever made, and those that were replaced."""
 
     taken: int = 0
     replaced: int = 0
 
     @property
     def live(self) -> int:
-        """The seats that count."""
+        """The registrations that have not been replaced."""
         return self.taken & ~self.replaced
 
     def join(self, other: "Seats") -> "Seats":
-        """Both."""
+        """Merges two lists."""
         return Seats(self.taken | other.taken, self.replaced | other.replaced)
 
 
 class Node(NamedTuple):
-    """What is on the disk of a node.
+    """A node's stored state.
 
-    Under its present list `met` have told it what they had; `new` have never counted, `blank` don't count either.
+    Under its current list, `met` are the peers that it has caught up with. Peers in `new` have never counted toward
+    quorum, and peers in `blank` do not count either.
     """
 
     seats: Seats = Seats()
@@ -79,7 +81,7 @@ class Node(NamedTuple):
 
 
 class State(NamedTuple):
-    """Everything; `confirmed` and `promised` are who answered under the present list of the one who asks."""
+    """The whole model state. `confirmed` and `promised` are the responders under the requester's current list."""
 
     nodes: tuple[Node, ...]
     disks: tuple[int, ...]
@@ -110,21 +112,21 @@ SHOWN_BY: Final = {
 }
 """The scenario that goes wrong without each rule."""
 
-DISKS: Final = 3  # that a node may have, one after the other
+DISKS: Final = 3  # successive disks per node
 
 
 def put(row: tuple, index: int, item: object) -> tuple:
-    """The row with another item at one place."""
+    """Returns a copy of the tuple with one item replaced."""
     return (*row[:index], item, *row[index + 1 :])
 
 
 def name_of(number: int) -> int:
-    """All seats that a node may ever have."""
+    """Returns the bit mask of all registrations that a node can have."""
     return ((1 << DISKS) - 1) << number * DISKS
 
 
 class Model:
-    """The steps that a scenario allows, all rules but one in force."""
+    """Generates the steps of a scenario. The rule named by `without` is disabled."""
 
     def __init__(self, scenario: Scenario, without: str = "") -> None:
         self.scenario = scenario
@@ -132,7 +134,7 @@ class Model:
         self.first = sum(1 << number * DISKS for number in scenario.voters)
 
     def start(self) -> State:
-        """The first voters have taken their seats, and know each other's."""
+        """Returns the initial state, in which the first voters are registered and know each other."""
         scenario = self.scenario
         seats = Seats(self.first)
         voters = [Node(seats, 1 << number * DISKS, counts=True) for number in scenario.voters]
@@ -142,7 +144,7 @@ class Model:
     # --- what a node learns
 
     def learn(self, state: State, number: int, seats: Seats) -> State:
-        """A node joins a list into its own; what was answered under the one before counts no more."""
+        """A node merges a list into its own, and discards the responses that it collected under the previous list."""
         node = state.nodes[number]
         if seats == node.seats:
             return state
@@ -160,7 +162,7 @@ class Model:
         return state
 
     def steps(self, state: State) -> Iterator[tuple[str, State]]:
-        """Everything that may happen next."""
+        """Yields every possible next step."""
         for number, node in enumerate(state.nodes):
             for other, known in enumerate(state.nodes):
                 joined = node.seats.join(known.seats)
@@ -180,7 +182,7 @@ class Model:
                     yield f"n{number} loses its disk", forgot
 
     def sit(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
-        """A node without a seat takes one; if it knows of nobody, it is the first of a list."""
+        """An unregistered node registers as a voter. If it knows no other voter, it starts a new list."""
         if node.seat:
             return
         seat = 1 << number * DISKS + state.disks[number]
@@ -208,7 +210,7 @@ class Model:
         yield f"n{number} takes a seat", state._replace(nodes=put(state.nodes, number, node))
 
     def meet(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
-        """A node whose seat does not count yet is told by others what they have."""
+        """A registered node that does not count toward quorum yet catches up with its peers."""
         if not node.seat or node.counts:
             return
         for other, known in enumerate(state.nodes):
@@ -239,7 +241,7 @@ class Model:
             yield f"n{number} counts", state._replace(nodes=put(state.nodes, number, after))
 
     def answer(self, state: State, number: int, node: Node) -> Iterator[tuple[str, State]]:
-        """A voter confirms the value, unless it has promised the higher ballot; or promises that."""
+        """A voter either promises the higher ballot, or confirms the value if it has not promised that ballot."""
         if not node.counts:
             return
         writer, rival = state.nodes[self.scenario.writer], state.nodes[self.scenario.rival]
@@ -266,7 +268,7 @@ class Model:
 
 
 def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
-    """How many states there are, breadth first, and the shortest history to a fault; none when all is well."""
+    """Searches breadth first. Returns the number of states and the shortest history that ends in a fault, if any."""
     model = Model(scenario, without)
     start = model.start()
     came: dict[State, tuple[State, str] | None] = {start: None}

@@ -1,23 +1,21 @@
-"""Model of removals from the voter list: tries every order of steps while nodes are taken off at several places.
+"""Exhaustive model check of concurrent removals from the voter list, in every order of steps.
 
     python -m tests.property.voter_removal_model                  every scenario with all rules
     python -m tests.property.voter_removal_model --without RULE   the shortest history that goes wrong without a rule
 
-Nodes take each other, or themselves, off the list. Lists are joined like all replicated state: who was taken off at one
-node is off for all that hear of it, and two nodes may differ for a while. As in `voter_list_model`, one node writes a
-value, another one has a higher ballot promised, and each counts answers of a majority of the list that it knows, from
-voters that have the same one. In every state must hold:
+Nodes remove each other or themselves. Lists are CRDTs, so a removal applies at every node that learns of it, and two
+nodes may differ for a while. As in `voter_list_model`, one node writes a value while another collects promises for a
+higher ballot. Each needs responses from a majority of its list, from voters that have the same list.
 
-- If both have their majority, one of those who promised had the value: the second activation builds on it.
+Invariant: if both reach a majority, some node that promised had the value, so the second activation builds on it.
 
-A removal has a ballot promised by a majority of the list, and takes over what a majority has. Then each voter takes
-over what the node of the removal has, and writes down who is to be taken off. When a majority did, the list changes.
+A removal collects promises from a majority and catches up with a majority. Each voter then catches up with the removing
+node and records the target. The list changes once a majority has done so.
 
-Voters of commit a01a7e5 (`older`) know no ballots, and answer whoever asks, whatever the list. There the second
-question is a read that begins once the value is acknowledged: it must show the value. At some moment such a node is
-upgraded.
+Voters of commit a01a7e5 (`older`) have no ballots, and respond regardless of the list. With such a voter, the rival is
+a read that starts after the value is acknowledged and must return it. The older voter is upgraded at some point.
 
-Not in this model: removals by force, and those by older nodes, which ask nobody.
+The model does not cover forced removals, or removals by older nodes, which need no quorum.
 """
 
 import argparse
@@ -39,9 +37,9 @@ RULES: Final = {
 
 
 class Scenario(NamedTuple):
-    """How many vote, and who is taken off at which node, one by one; the writer, and the node of the higher ballot.
+    """The number of voters, the removals that each node performs in order, the writer, and the higher-ballot rival.
 
-    One more node may put itself on the list meanwhile. One of the voters may be of the older version.
+    One more node may join meanwhile, and one voter may run the older version.
     """
 
     voters: int
@@ -79,9 +77,9 @@ SHOWN_BY: Final = {
 }
 """The scenario that goes wrong without each rule."""
 
-WHOLE_MAX: Final = 3  # voters; with more there are too many states to try all
+WHOLE_MAX: Final = 3  # with more voters, there are too many states to search
 
-OFF: Final = 1 << 5  # the first of the higher bits of a list
+OFF: Final = 1 << 5  # the lowest of the bits that mark removed voters
 
 PREPARE, TAKE_OVER, WRITE, APPLY, DONE = range(5)
 
@@ -91,14 +89,14 @@ NOBODY: Final = -1
 
 
 class Removal(NamedTuple):
-    """How far a removal has come.
+    """The progress of a removal.
 
     Attributes:
-        stage: what it asks.
-        ballot: for removals; the next one is higher by as many as there are removals.
-        answers: who has answered that.
-        found: the highest ballot under which a removal was written down, and of whom.
-        target: who is taken off now.
+        stage: the current phase.
+        ballot: its ballot, which grows by the number of removals with each retry.
+        answers: the voters that have responded in this phase.
+        found: the highest ballot under which a removal was recorded, and that removal's target.
+        target: the voter that is being removed.
     """
 
     stage: int
@@ -109,21 +107,21 @@ class Removal(NamedTuple):
 
 
 class State(NamedTuple):
-    """Everything; sets of nodes are bits.
+    """The whole model state. Sets of nodes are bit masks.
 
     Attributes:
-        lists: each node's voter list: who was ever put on it, and in the higher bits who was taken off.
-        new: of the node that joins: 0 once it counts; else 1, and in the higher bits those who have told it what they
-            had under its present list.
-        value: who has the value.
-        rival: who has promised the rival's ballot.
-        ballots: what each has promised for removals.
-        written: what each has written down, as `Removal.found`.
-        removals: each of the scenario's.
-        confirmed: who has confirmed the value under the writer's present list; `NOBODY` once a majority did.
+        lists: each node's voter list. The low bits are all nodes ever added, and the high bits the removed nodes.
+        new: 0 once the joining node counts toward quorum. Otherwise 1, with the peers that it has caught up with under
+            its current list in the higher bits.
+        value: the nodes that have the value.
+        rival: the nodes that promised the rival's ballot.
+        ballots: the removal ballot that each node promised.
+        written: the removal that each node recorded, in the format of `Removal.found`.
+        removals: the progress of each removal.
+        confirmed: the nodes that confirmed the value under the writer's current list, or `NOBODY` after a majority.
         promised: the same for the rival.
-        is_seen: one of those who promised had the value.
-        older: the nodes of the older version.
+        is_seen: whether a node that promised had the value.
+        older: the nodes that run the older version.
     """
 
     lists: tuple[int, ...]
@@ -143,12 +141,12 @@ Step = tuple[str, int, State]
 
 
 def put(row: tuple, index: int, item: object) -> tuple:
-    """The row with another item at one place."""
+    """Returns a copy of the tuple with one item replaced."""
     return (*row[:index], item, *row[index + 1 :])
 
 
 def live(voters: int) -> int:
-    """Who counts by a list."""
+    """Returns the voters of a list that have not been removed."""
     return voters & OFF - 1 & ~(voters // OFF)
 
 
@@ -158,19 +156,19 @@ def is_majority(answers: int, voters: int) -> bool:
 
 
 def reached(answers: int, voters: int) -> int:
-    """Those who answered a question; `NOBODY` once they are, or were, a majority."""
+    """Returns the responders, or `NOBODY` once they have reached a majority."""
     return NOBODY if answers == NOBODY or is_majority(answers, voters) else answers
 
 
 class Model:
-    """The steps that a scenario allows, all rules but one in force."""
+    """Generates the steps of a scenario. The rule named by `without` is disabled."""
 
     def __init__(self, scenario: Scenario, without: str = "") -> None:
         self.scenario = scenario
         self.without = without
 
     def start(self) -> State:
-        """All know the same list, and the writer has its value."""
+        """Returns the initial state: all nodes have the same list, and the writer has its value."""
         count = self.scenario.voters + self.scenario.is_joined
         lists = ((1 << self.scenario.voters) - 1,) * count
         removals = tuple(Removal(PREPARE, index + 1) for index in range(len(self.scenario.removals)))
@@ -186,7 +184,7 @@ class Model:
         )
 
     def steps(self, state: State) -> Iterator[Step]:
-        """Everything that may happen next."""
+        """Yields every possible next step."""
         for number, voters in enumerate(state.lists):
             for other in set(state.lists):
                 if voters | other != voters:
@@ -208,12 +206,12 @@ class Model:
                 yield from self.ask(state, index) if not state.older else self.ask_older(state, index)
 
     def take_off(self, state: State, index: int, target: int) -> Step:
-        """The node of a removal changes the list."""
+        """The removing node removes the target from its list."""
         place = self.scenario.removals[index][0]
         return f"n{{}} takes n{target} off", place, self.learn(state, place, state.lists[place] | OFF << target)
 
     def ask_older(self, state: State, index: int) -> Iterator[Step]:
-        """What becomes of a removal while some node knows no ballots."""
+        """Yields the steps of a removal while a node without ballots is in the mesh."""
         place, targets = self.scenario.removals[index]
         voters = live(state.lists[place])
         target = next(target for target in targets if voters >> target & 1)
@@ -223,7 +221,7 @@ class Model:
             yield self.take_off(state, index, target)
 
     def upgrade(self, state: State) -> State:
-        """The older node starts again, with its disk: what it had asked is forgotten."""
+        """The older node restarts with the new version. It keeps its disk and loses its pending requests."""
         confirmed, promised, is_seen = state.confirmed, state.promised, state.is_seen
         if self.scenario.older == self.scenario.writer and confirmed != NOBODY:
             confirmed = 0
@@ -232,11 +230,11 @@ class Model:
         return state._replace(confirmed=confirmed, promised=promised, is_seen=is_seen, older=0)
 
     def learn(self, state: State, number: int, voters: int) -> State:
-        """A node takes up a list; what was answered under the one before counts no more."""
+        """A node adopts a list, and discards the responses that it collected under the previous list."""
         lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new, older = state
         if new and number == len(lists) - 1:
             new = 1
-        if older >> number & 1:  # it goes on counting, by the list that it has now
+        if older >> number & 1:  # an older node keeps its responses, and applies its new list to them
             confirmed, promised = reached(confirmed, live(voters)), reached(promised, live(voters))
         elif number == self.scenario.writer and confirmed != NOBODY:
             confirmed = 0
@@ -254,7 +252,7 @@ class Model:
         return State(lists, value, rival, ballots, written, removals, confirmed, promised, is_seen, new, older)
 
     def join(self, state: State) -> Iterator[Step]:
-        """The node that joins puts itself on the list, and counts when enough others have told it what they had."""
+        """The joining node registers, and counts toward quorum once it has caught up with enough peers."""
         number = len(state.lists) - 1
         voters = state.lists[number]
         if not voters >> number & 1:
@@ -269,9 +267,9 @@ class Model:
             yield f"n{{}} has what n{other} had", number, state._replace(value=value, rival=rival, new=new)
 
     def voters_of(self, state: State, place: int, answers: int) -> list[int]:
-        """Who may answer a question of this node: those on its list that have the same one, the node itself first.
+        """Returns the voters that may respond to this node: those with the same list, starting with the node itself.
 
-        Older nodes neither say nor ask which list it is.
+        Older nodes neither send nor check the list.
         """
         voters = live(state.lists[place])
         counting = voters & ~answers & (~0 if not state.new else (1 << len(state.lists) - 1) - 1)
@@ -295,7 +293,7 @@ class Model:
             yield "n{} confirms the value", number, state._replace(value=state.value | seat, confirmed=confirmed)
 
     def promise(self, state: State) -> Iterator[Step]:
-        """A voter promises the rival's ballot, unless it has promised a higher one; or says what it has."""
+        """A voter promises the rival's ballot unless it has promised a higher one, or responds to a read."""
         rival, is_read = self.scenario.rival, self.scenario.older >= 0
         if is_read and state.confirmed != NOBODY:
             return
@@ -307,7 +305,7 @@ class Model:
             yield "n{} tells what it has" if is_read else "n{} promises the rival's ballot", number, after
 
     def ask(self, state: State, index: int) -> Iterator[Step]:
-        """A removal has one more answer, and goes on when it has a majority's."""
+        """A removal receives one more response, and advances once it has a majority."""
         removal = state.removals[index]
         place = self.scenario.removals[index][0]
         ballot = removal.ballot
@@ -332,7 +330,7 @@ class Model:
             yield text, number, after._replace(removals=removals)
 
     def go_on(self, state: State, index: int, found: tuple[int, int]) -> State:
-        """A majority has answered: whom the removal is about now, or that the list may change."""
+        """Advances a removal after a majority has responded: it picks the target, or may now change the list."""
         removal = state.removals[index]
         if removal.stage == WRITE:
             return state._replace(removals=put(state.removals, index, removal._replace(stage=APPLY, answers=0)))
@@ -345,7 +343,7 @@ class Model:
         return state._replace(removals=removals)
 
     def handed_on(self, state: State, place: int, to: int) -> tuple[int, int]:
-        """Who has the value, and who the rival's ballot, once a node has taken over what another one has."""
+        """Returns the holders of the value and of the rival's ballot after one node has caught up with another."""
         value, rival = state.value, state.rival
         if value >> place & 1 and self.without != "values":
             value |= 1 << to
@@ -354,7 +352,7 @@ class Model:
         return value, rival
 
     def take_over(self, state: State, index: int) -> Iterator[Step]:
-        """The node of a removal takes over what a majority has."""
+        """The removing node catches up with a majority."""
         removal = state.removals[index]
         place = self.scenario.removals[index][0]
         if self.without == "order":
@@ -372,7 +370,7 @@ class Model:
 
 
 def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
-    """How many states there are, breadth first, and the shortest history to a fault; none when all is well."""
+    """Searches breadth first. Returns the number of states and the shortest history that ends in a fault, if any."""
     model = Model(scenario, without)
     start = model.start()
     came: dict[State, tuple[State, str, int] | None] = {start: None}
@@ -422,7 +420,7 @@ WITHOUT_WAITING: Final = """\
 
 
 def goes_wrong(scenario: Scenario, without: str, history: str) -> bool:
-    """Whether a history is possible without a rule, and ends with two majorities that miss each other."""
+    """Returns whether a history is possible without a rule, and ends with two majorities that do not intersect."""
     model = Model(scenario, without)
     state = model.start()
     for line in history.splitlines():

@@ -11,7 +11,7 @@ from tests.sdks.driver import passes
 
 
 def main(command: list[str]) -> str | None:
-    """Runs all cases; what failed."""
+    """Runs all cases, and returns the failures as text."""
     if not command:
         return "a command expected: what starts the SDK's program"
     with tempfile.TemporaryDirectory() as folder:

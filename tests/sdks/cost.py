@@ -1,6 +1,6 @@
-"""The command `python -m tests.sdks.cost COMMAND...`: processor time of a call, an SDK's client and host together.
+"""`python -m tests.sdks.cost COMMAND...`: measures the CPU time per call of an SDK's client and host together.
 
-Each argument is the whole command of one SDK's program. They take turns, so that all have the same noise.
+Each argument is the full command of one SDK's program. The programs alternate, so that noise affects all equally.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ROUNDS = 5
 
 
 class Side:
-    """One SDK's program beside a node of its own, and the least processor time of a call, in microseconds."""
+    """One SDK's program with its own node, and its lowest CPU time per call in microseconds."""
 
     def __init__(self, command: str, node: LocalNode, program: Program) -> None:
         self.command = command
@@ -34,14 +34,14 @@ class Side:
 
     @classmethod
     async def start(cls, command: str, folder: Path) -> Side:
-        """Starts both."""
+        """Starts the node and the program."""
         name = f"cost-{secrets.token_hex(4)}"
         node = LocalNode(name, folder, cluster=name, arguments=("--discovery", "none"))
         await node.start()
         return cls(command, node, await Program.start(shlex.split(command), node.grpc))
 
     async def measure(self, count: int, at_once: int) -> None:
-        """Makes so many calls, each of which has to count."""
+        """Times `count` calls, all of which must take effect."""
         command = {"do": "many", "actor": "pn", "action": "do", "argument": [["increment", 1]], "at_once": at_once}
         process = psutil.Process(self._program.pid)
         before, begun = process.cpu_times(), time.monotonic()
@@ -54,17 +54,17 @@ class Side:
         self.rate = max(self.rate, count / took)
 
     async def end(self) -> None:
-        """Ends both."""
+        """Kills the program and the node."""
         await self._program.kill()
         await self._node.kill()
 
 
 async def main(commands: list[str]) -> None:
-    """Prints a line of each command for 64 calls at a time, and one for a single one."""
+    """Prints two lines per command: for 64 calls in flight and for one."""
     with tempfile.TemporaryDirectory() as folder:
         sides = [await Side.start(command, Path(folder)) for command in commands]
         try:
-            for at_once, count in ((64, 6_400), (1, 500)):  # many first, so that compilers are done
+            for at_once, count in ((64, 6_400), (1, 500)):  # the large batch comes first, to warm up JIT compilers
                 for side in sides:
                     side.cost, side.rate = float("inf"), 0.0
                 for _ in range(ROUNDS):

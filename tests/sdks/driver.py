@@ -1,4 +1,4 @@
-"""The driver of the conformance suite: a real node, an SDK's program beside it, and the cases one after the other."""
+"""Driver of the SDK conformance suite: runs the cases in order against an SDK's program and a real node."""
 
 from __future__ import annotations
 
@@ -74,11 +74,11 @@ class Program:
 
     @property
     def pid(self) -> int:
-        """Of its process."""
+        """The program's process id."""
         return self._process.pid
 
     def ask(self, command: dict[str, Any]) -> asyncio.Future[dict[str, Any]]:
-        """Sends a command; its answer comes later."""
+        """Sends a command and returns a future for its response."""
         number = next(self._ids)
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
         assert self._process.stdin is not None
@@ -106,7 +106,7 @@ class Program:
         async for line in self._process.stdout:
             answer = json.loads(line)
             waiting = self._answers.pop(answer.pop("id"))
-            if not waiting.done():  # else its step took too long
+            if not waiting.done():  # otherwise its step has timed out
                 waiting.set_result(answer)
         for waiting in self._answers.values():
             if not waiting.done():
@@ -114,7 +114,7 @@ class Program:
 
 
 def cases() -> Iterator[tuple[str, list[dict[str, Any]]]]:
-    """Name and steps of each case; a later one builds on the states that the earlier ones left."""
+    """Yields the name and steps of each case. Later cases depend on the state that earlier cases leave."""
     for case in json.loads(CASES.read_text()):
         yield case["name"], case["steps"]
 
@@ -153,7 +153,7 @@ async def run_case(program: Program, node: LocalNode, steps: list[dict[str, Any]
 
 
 async def _check_schema(node: LocalNode, step: dict[str, Any]) -> None:
-    """Whether what the node tells of an action has all that is expected; languages know more or less beside it."""
+    """Checks that an action's schema has all expected fields. Further fields differ between languages."""
     actor, action = step["schema"].split(".")
     async with Client(node.grpc) as client:
         found = {each.name: each for each in await client.actors("conformance")}[actor].schemas
@@ -184,7 +184,7 @@ async def _until(program: Program, step: dict[str, Any]) -> None:
 
 
 async def count(program: Program, actor: str, is_over: asyncio.Event, name: str = "count", pause_s: float = 0.0) -> int:
-    """Increments a counter until it is over, each time under an operation id that begins with this name; how often."""
+    """Increments a counter until `is_over` is set, with operation ids prefixed by `name`. Returns the count."""
     done = 0
     call = {"do": "call", "actor": actor, "action": "do", "argument": [["increment", 1]], "again": PASSING}
     while not is_over.is_set():
@@ -196,7 +196,7 @@ async def count(program: Program, actor: str, is_over: asyncio.Event, name: str 
 
 
 async def _get(program: Program, key: str) -> Any:
-    """Reads a state, also while the node comes back."""
+    """Reads a state, retrying while the node restarts."""
     return await _answer(program, {"do": "get", "key": key, "again": PASSING}, None)
 
 
@@ -210,7 +210,7 @@ async def _answer(program: Program, step: dict[str, Any], begun: asyncio.Future[
 
 
 async def passes(command: Sequence[str], folder: Path) -> list[str]:
-    """Runs all cases with a program on a node of its own; what failed, one text for each."""
+    """Runs all cases with a program on a new node, and returns one message per failure."""
     node = NurseryNode("sdk", folder, cluster=secrets.token_hex(4), arguments=("--discovery", "none"))
     await node.start()
     program = None
@@ -241,7 +241,7 @@ def _command(step: dict[str, Any]) -> dict[str, Any]:
 
 
 def _written_out(value: Any) -> Any:
-    """A value in which `{"repeat": N}` stands for a text of so many characters."""
+    """Expands each `{"repeat": N}` in a value to a string of N characters."""
     match value:
         case {"repeat": int(count)}:
             return "x" * count
@@ -271,5 +271,5 @@ def _check(step: dict[str, Any], found: dict[str, Any]) -> None:
 
 
 def _sorted(value: Any) -> Any:
-    """Elements of a set come in the order that suits a language."""
+    """Sorts a list, because the order of set elements differs between languages."""
     return sorted(value, key=json.dumps) if isinstance(value, list) else value

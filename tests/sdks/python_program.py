@@ -206,7 +206,7 @@ class Bell:
 
 
 class Program:
-    """Does what the lines on standard input say."""
+    """Executes the commands that arrive on standard input."""
 
     def __init__(self, client: Client, host: Host, hosting: asyncio.Task[None]) -> None:
         self._client = client

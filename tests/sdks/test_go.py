@@ -31,7 +31,7 @@ def test_the_generated_code_is_fresh(tmp_path: Path) -> None:
 
 
 def test_the_manual_makes_code_that_can_be_built(go_module: Path, tmp_path: Path) -> None:
-    """But for the services, whose generator is no part of the SDK."""
+    """Services are excluded, because their generator is not part of the SDK."""
     tools = tmp_path / "tools"
     tools.mkdir()
     run("go", "build", "-o", str(tools / "protoc-gen-go"), "google.golang.org/protobuf/cmd/protoc-gen-go", folder=GO)

@@ -1,4 +1,4 @@
-"""The suite of `sdks/conformance`, and the Python SDK by it."""
+"""Runs the suite in `sdks/conformance` against the Python SDK."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ async def test_a_node_of_the_first_release_is_named_as_older(typescript: Path, t
 
 
 async def test_clients_that_know_one_name_for_all_nodes_are_sent_on(typescript: Path, tmp_path: Path) -> None:
-    """As by a Service in Kubernetes: no call is told that its node shuts down."""
+    """Like a Kubernetes Service. No call may fail because its node is shutting down."""
     require("go")
     nodes = Nodes(tmp_path)
     try:
@@ -76,7 +76,7 @@ async def _send_on(nodes: Nodes, commands: Sequence[Sequence[str]]) -> None:
         await asyncio.gather(pass_on(reader, onward), pass_on(back, writer))
 
     service = await asyncio.start_server(lead, "127.0.0.1")
-    # No resolver takes the case of letters for a difference, and an SDK takes this for the name of a host.
+    # Resolvers ignore case, but the SDKs treat this spelling as an ordinary host name.
     name = f"LocalHost:{service.sockets[0].getsockname()[1]}"
     for command in commands:
         program = await Program.start(command, name)
@@ -232,7 +232,7 @@ async def _line(program: asyncio.subprocess.Process) -> bytes:
 
 
 async def _holds(address: str, item: str) -> bool:
-    """Whether a call at this node, which its own host answers, puts the item on the list."""
+    """Returns whether a call at this node, served by its own host, adds the item to the list."""
     async with Client(address) as client:
         found: Any = await client.invoke("home", "shopping", "add", item)
         return item in found

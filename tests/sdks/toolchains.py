@@ -22,8 +22,8 @@ _FENCE: Final = re.compile(
 
 
 def run(*command: str, folder: Path) -> str:
-    """Runs a command to its end, and gives what it printed; one that fails fails the test with its words."""
-    # Neither C nor a newer toolchain from the network is wanted.
+    """Runs a command and returns its output. If the command fails, the test fails with that output."""
+    # Disable cgo and toolchain downloads.
     environment = {**os.environ, "CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOFLAGS": "-mod=mod"}
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
     assert 0 == ran.returncode, f"{' '.join(command)}\n{ran.stdout}{ran.stderr}"
@@ -43,7 +43,7 @@ def save_programs(page: str | Path, folder: Path, address: str) -> None:
 
 
 def stale(language: str, folder: Path) -> list[str]:
-    """The generated files of an SDK that `scripts/generate_sdks.py` would write otherwise."""
+    """Returns the generated files of an SDK that differ from the output of `scripts/generate_sdks.py`."""
     run(sys.executable, "scripts/generate_sdks.py", str(folder), language, folder=ROOT)
     return [str(path) for path in _files(folder) if path.read_text() != (SDKS / path.relative_to(folder)).read_text()]
 

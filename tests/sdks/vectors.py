@@ -1,6 +1,6 @@
-"""Vectors of the hosts' copies of states: `python -m tests.sdks.vectors` writes `sdks/conformance/types.json`.
+"""Test vectors for the state copies in hosts. `python -m tests.sdks.vectors` writes `sdks/conformance/types.json`.
 
-The turns stand here; what they lead to is computed by the Python library.
+This file lists the turns, and the Python library computes their expected results.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ STEPS: Final[dict[tuple[str, str], list[tuple[Any, ...]]]] = {
 
 
 def vectors() -> list[dict[str, Any]]:
-    """All of them, as they stand in the file."""
+    """Returns all vectors in the format of the file."""
     return [
         {"name": name, "type": kind, "steps": list(_steps(live_type(kind)(), steps))}
         for (kind, name), steps in STEPS.items()
@@ -95,7 +95,7 @@ def vectors() -> list[dict[str, Any]]:
 
 
 def text() -> str:
-    """The file; a step a line."""
+    """Renders the file, with one step per line."""
     found = []
     for vector in vectors():
         steps = ",\n  ".join(json.dumps(step, ensure_ascii=False) for step in vector["steps"])
@@ -123,7 +123,7 @@ def _turn(live: LiveState, operations: list[tuple[Any, ...]], *, fails: bool) ->
     }
     try:
         for name, *arguments in operations:
-            # `remove` of what is not there does nothing in the other languages, as `discard` in this one.
+            # In the other languages, `remove` ignores a missing element, like Python's `discard`.
             getattr(live, "discard" if (live.type_name, name) == ("ORSet", "remove") else name)(*arguments)
     except (ValueError, CrdtError):
         live.roll_back()
@@ -137,7 +137,7 @@ def _turn(live: LiveState, operations: list[tuple[Any, ...]], *, fails: bool) ->
 
 
 def _data(value: Any) -> Any:
-    # What a state reads as may have one level more than a value.
+    # A state's value may be nested one level deeper than a plain value.
     found = json_format.MessageToDict(values.data_from_plain(value, depth=-1, is_read=True))
     return json.loads(json.dumps(found, sort_keys=True))  # protobuf's maps have no order
 

@@ -10,7 +10,7 @@ from simulations.runs.run import collect_rarely
 
 @pytest.fixture(autouse=True, scope="session")
 def _rare_collections() -> Iterator[None]:
-    """A tenth of a run's time is spent on looking for cycles of which there are few."""
+    """Collects garbage rarely, because collections take a tenth of a run's time and find few cycles."""
     before = gc.get_threshold()
     collect_rarely()
     yield

@@ -44,7 +44,7 @@ class Net(NamedTuple):
     dead: frozenset = NONE  # (v, u): v considers u dead
     current: frozenset = frozenset(NODES)  # nodes that have caught up, and whose lease is valid
     failed: frozenset = NONE  # nodes that ever stopped or were declared dead
-    faults: int = 1  # that may still happen
+    faults: int = 1  # faults that may still happen
 
     def runs(self, v: int) -> bool:
         return v != self.away or self.how == "partitioned"
@@ -88,7 +88,7 @@ class Net(NamedTuple):
 
 
 def repeated(state: Any, v: int, owners: frozenset, *, is_own: bool) -> str:
-    """The contract: why node v must not start the task now. `late` nodes were away when it was finished."""
+    """Returns why node v must not start the task now, if at all. `late` nodes were away when it was finished."""
     if state.net.is_alone(v):
         return "" if is_own or not state.ran - {v} else f"n{v} has no majority, and repeats another node's work"
     if v in state.late and v != state.net.away:
@@ -109,7 +109,7 @@ class Call(NamedTuple):
 
     moves: int  # how often the queue may change its owner
     net: Net = Net()
-    owners: frozenset = frozenset({1})  # all that it has had
+    owners: frozenset = frozenset({1})  # all owners so far
     owner: tuple = (0, 1)  # the register: epoch, node
     seen: tuple = ((0, 1),) * 3  # each node's copy of it
     removed: frozenset = NONE  # nodes that have the task's removal
@@ -221,7 +221,7 @@ class Job(NamedTuple):
 
     is_named: bool
     clients: frozenset  # what clients may still do: submit at this node, "cancel", "transfer"
-    ballots: int  # how many may be taken
+    ballots: int  # how many ballots may be taken
     net: Net = Net()
     records: tuple = (Record(),) * 3
     promised: tuple = (0, 0, 0)
@@ -286,7 +286,7 @@ class Job(NamedTuple):
                     yield f"n{w} confirms that n{v} owns it", after
 
     def write(self, v: int, r: Record, **changes: Any) -> "Job":
-        """Node v has this record too. It stops its handler when the job has ended, or is another node's."""
+        """Stores a record at node v, which stops its handler if the job has ended or has another owner."""
         r = max(r, self.records[v])
         running = self.running if r.owner == v and not r.outcome else self.running - {v}
         return self._replace(records=put(self.records, v, r), running=running, **changes)
@@ -310,7 +310,8 @@ class Job(NamedTuple):
 class Opaque(NamedTuple):
     """A call for an opaque state, whose register is taken as linearizable.
 
-    No lease and no view is relied on: any node may activate the actor, restart or stand still at any time.
+    The model relies on neither leases nor membership views: any node may activate the actor, restart or pause at any
+    time.
     """
 
     holder: int = 0  # the node whose activation has the highest ballot

@@ -1,4 +1,4 @@
-"""Actors with one activation: fixed seeds, and runs without any fault."""
+"""Simulations of opaque actors, with fixed seeds and without faults."""
 
 from dataclasses import replace
 
@@ -31,7 +31,7 @@ def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
 
 
 def test_without_any_fault_each_tick_of_a_schedule_runs() -> None:
-    """Also where another node was promised a higher ballot, and never writes under it."""
+    """This also holds if another node was promised a higher ballot and never writes under it."""
     plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(asking=0.5))
     result = execute(plan)
     assert [] == result.failures

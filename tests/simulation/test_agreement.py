@@ -1,4 +1,4 @@
-"""Bare cores of three voters: their histories have one order."""
+"""The cores of three voters, without the rest of a node, produce linearizable histories."""
 
 from simulations.blackbox.bare import BareMesh
 from simulations.blackbox.growing import GrowingMesh

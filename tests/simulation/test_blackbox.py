@@ -1,4 +1,4 @@
-"""Black-box clients: runs without any fault, in which opaque actors answer as one process would."""
+"""In runs without faults, black-box clients see opaque actors behave like a single process."""
 
 import pytest
 

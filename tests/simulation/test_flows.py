@@ -24,5 +24,6 @@ def test_without_any_fault_each_subscriber_takes_each_durable_message_once() -> 
     assert plan.is_peaceful
     result = execute(plan)
     assert [] == result.failures
-    # By who publishes, and by two listeners; one that came before its node knew the others was refused.
+    # Each message is received by its publisher and two subscribers. One may be rejected before its node knows its
+    # peers.
     assert 3 * result.reports["message.published"] - result.reports["message.taken"] in {0, 3}

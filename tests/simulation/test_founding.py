@@ -1,4 +1,4 @@
-"""A first node: how soon it counts."""
+"""How soon a mesh's first node counts toward quorum."""
 
 from contextlib import closing
 

@@ -1,4 +1,4 @@
-"""Handovers that break off at any chunk, and entries that a node has lost: nothing is missing in the end."""
+"""No data is missing after shard transfers are interrupted at any chunk, or after a node loses entries."""
 
 from simulations.handovers.histories import history
 

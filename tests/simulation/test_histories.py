@@ -1,4 +1,4 @@
-"""Bare cores with an actor that keeps a history: no event is lost or told twice."""
+"""Simulated cores with an event-sourced actor: no event is lost or duplicated."""
 
 from simulations.blackbox.bare_events import ledger_history
 

@@ -1,4 +1,4 @@
-"""Membership alone: its traffic, its detection times, stopped members, hostile packets; and the commands."""
+"""Simulations of membership alone: traffic, detection times, paused members, hostile packets and the commands."""
 
 import json
 from typing import Any

@@ -1,7 +1,7 @@
-"""Planted bugs are caught, by runs that keep their promises without the bug.
+"""Each planted bug is caught by a run that passes without the bug.
 
-`python -m simulations mutations` plants all of them. Here are those that a scenario or short histories catch, which
-take a moment; and of those that take whole runs one for each file of `simulations/planted`.
+`python -m simulations mutations` plants all bugs. This file tests those that a scenario or a short history catches
+quickly, plus one bug per file of `simulations/planted` that needs a whole run.
 """
 
 import pytest
@@ -12,7 +12,7 @@ from simulations.planted.replication import Focus, Planted, forget_to_log_what_m
 
 RUNS = [bug for bug in BUGS if not bug.scenario and bug.history is None]
 FIRST = {bug.plant.__module__: bug for bug in reversed(RUNS)}
-# `catch` runs the plans of the first ones without their bug.
+# The plans of the bugs in FIRST are omitted, because `catch` already runs them without their bug.
 FOCUSES = {bug.focus.__name__: bug.focus for bug in RUNS if all(bug.focus is not each.focus for each in FIRST.values())}
 
 
@@ -28,7 +28,7 @@ def test_planted_bug_is_caught(planted: Planted) -> None:
 
 
 def test_only_the_loss_rule_sees_that_what_may_wait_was_never_written() -> None:
-    # All nodes lose the same, so bytes, values and what each event means agree everywhere.
+    # All nodes lose the same data, so their bytes, values and events still agree.
     patch = Patch()
     forget_to_log_what_may_wait(patch)
     try:

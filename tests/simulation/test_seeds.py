@@ -1,4 +1,4 @@
-"""Fixed seeds: every promise is kept, and a seed means the same run in every process."""
+"""With fixed seeds, all guarantees hold, and a seed gives the same run in every process."""
 
 import json
 import os
@@ -37,7 +37,7 @@ def test_large_mesh_keeps_its_promises() -> None:
 
 
 def test_what_is_done_in_threads_keeps_the_promises() -> None:
-    """All that nodes give to threads where it is long, turns of actors too, is long here."""
+    """The size threshold is lowered, so that all work that can be offloaded is, including actor turns."""
     plan = plan_of(12, RunOptions(seconds=SECONDS))
     assert [] == execute(replace(plan, replication=replace(plan.replication, offload_bytes_min=40))).failures
 

@@ -1,4 +1,4 @@
-"""The service `State`: runs without any fault."""
+"""Simulations of the `State` service without faults."""
 
 import pytest
 

@@ -27,14 +27,14 @@ def servers():
 
 @pytest.fixture(params=list(SERVERS))
 def database(request, servers, tmp_path):
-    """A `Stand` in each database."""
+    """A `Stand` (a test store location) in each database server."""
     with contextlib.closing(Stand(tmp_path / "data", servers(request.param))) as made:
         yield made
 
 
 @pytest.fixture(params=["sqlite", *SERVERS])
 def stand(request, servers, tmp_path):
-    """A `Stand` in each of the three stores."""
+    """A `Stand` (a test store location) for each of the three stores."""
     server = None if request.param == "sqlite" else servers(request.param)
     with contextlib.closing(Stand(tmp_path / "data", server)) as made:
         yield made

@@ -98,7 +98,7 @@ class Server:
         return processes
 
     def kill(self):
-        """A crash."""
+        """Kills all processes of the server to simulate a crash."""
         if self._process is not None and self._process.poll() is None:
             children = self.signal(signal.SIGKILL)[:-1]
             self._process.wait()

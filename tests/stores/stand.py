@@ -29,7 +29,7 @@ def wait_until(condition, timeout_s=20):
 
 
 class Opened:
-    """An open store, and what it held."""
+    """An open store and the data that it loaded."""
 
     def __init__(self, make):
         self.completions = SimpleQueue()

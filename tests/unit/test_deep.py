@@ -1,4 +1,4 @@
-"""Deep runs of the laws go on where they stopped, share the work evenly and do not count what failed."""
+"""Deep runs of the property tests resume, share the work evenly, and do not count failed chunks."""
 
 from __future__ import annotations
 

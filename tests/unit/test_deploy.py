@@ -1,4 +1,4 @@
-"""The files in `deploy/` fit together, and say what the node understands."""
+"""The files in `deploy/` are consistent with each other, and use only settings that the node knows."""
 
 from __future__ import annotations
 
@@ -59,7 +59,8 @@ def test_the_image_has_settings_that_the_node_understands() -> None:
     text = (DEPLOY / "Containerfile").read_text()
     given = dict(re.findall(r"(CRDTMESH_(?!COMPILE)[A-Z_]+)=(\S+)", text))
 
-    assert load(environment=given).insecure  # as for Spawn's operator; the usual target ends before that line
+    # This is the target for Spawn's operator; the default target ends before that line.
+    assert load(environment=given).insecure
     assert text.index("FROM common AS spawn") < text.index("CRDTMESH_INSECURE") < text.index("FROM common AS node")
 
 
@@ -69,9 +70,9 @@ def test_the_image_has_settings_that_the_node_understands() -> None:
         ("crdtmesh-2", "3", "up", "up true"),
         ("crdtmesh-3", "3", "up", "up false"),
         ("crdtmesh-10", "3", "leave", "leave false"),
-        ("crdtmesh-2", "3", "leave", ""),  # it comes back
+        ("crdtmesh-2", "3", "leave", ""),  # the pod will come back
         ("web", "3", "up", "goes by the number of a pod, such as crdtmesh-3; got the name 'web'"),
-        ("", "3", "up", "up false"),  # its host is called as the pod is
+        ("", "3", "up", "up false"),  # the host name is the pod's name
         ("crdtmesh-2", "three", "up", "the number of pods that vote, such as 3; got 'three'"),
         ("crdtmesh-2", "0", "up", "got '0'"),
     ],
@@ -105,7 +106,7 @@ def test_systemd_understands_the_unit_and_finds_it_well_confined(tmp_path: Path)
 
     verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False)
     assert "" == verified.stderr
-    # In tenths, of 100: `systemd-analyze security` calls up to 20 "OK".
+    # The threshold is on a scale of 100. `systemd-analyze security` rates up to 20 as "OK".
     subprocess.run(["systemd-analyze", "security", "--offline=true", "--threshold=20", unit], check=True)
 
 

@@ -116,7 +116,7 @@ def test_the_pages_that_the_code_names_are_there() -> None:
 
 
 def _anchors(page: Path) -> set[str]:
-    """What links may name of a page: its headings, as GitHub writes them."""
+    """Returns a page's link anchors, as GitHub derives them from its headings."""
     headings = re.findall(r"^#+ (.+)$", page.read_text(), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 

@@ -1,4 +1,4 @@
-"""The kept corpus of every parser, each time; the search for more is `make fuzz`."""
+"""Replays the stored corpus of every parser. `make fuzz` searches for new inputs."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, Final
@@ -9,7 +9,7 @@ import pytest
 from tests.fuzz.engine import CORPUS, fuzz, read_corpus
 from tests.fuzz.targets import TARGETS, Target
 
-# Parsers of msgpack, and how many bytes of an input are before it.
+# The msgpack parsers, each with the length of the prefix before the msgpack data.
 FRAMED: Final[dict[str, Callable[[bytes], int]]] = {
     "delta": lambda _: 1,
     "link_session": lambda _: 4,
@@ -18,7 +18,7 @@ FRAMED: Final[dict[str, Callable[[bytes], int]]] = {
     "session_token": lambda _: 0,
 }
 
-# At least one for each type that msgpack has, and the ends of numbers.
+# At least one value of each msgpack type, and the extreme integers.
 ODD: Final[tuple[Any, ...]] = (
     *(None, True, -1, 1 << 60, -(1 << 63), (1 << 64) - 1, 1.5, "x", b"", b"x", [], [[1]], {}, {"a": 1}),
     *(msgpack.Timestamp(1), msgpack.ExtType(1, b""), msgpack.ExtType(1, b"\x91"), msgpack.ExtType(5, b"x")),
@@ -49,7 +49,7 @@ def test_no_item_of_another_type_comes_out_as_anything_but_a_declared_error(name
 
 
 def _with_odd_items(body: bytes) -> Iterator[bytes]:
-    """A message with one of its items replaced, each by each."""
+    """Yields the message with each item in turn replaced by each value of ODD."""
     try:
         items = msgpack.unpackb(body, strict_map_key=False)
     except ValueError:

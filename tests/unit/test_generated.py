@@ -1,4 +1,4 @@
-"""`make proto` gives no difference: the committed code is what the sources say."""
+"""The committed generated code matches the output of `make proto`."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`make install`, with scripts in the place of Python."""
+"""`make install`, with scripts standing in for Python."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The planted faults fit the code, and one of them is caught for real; all of them by `python -m tests.mutations`."""
+"""All planted faults match the code, and one is actually run. `python -m tests.mutations` runs all of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the packages of the SDKs say of the project, where no toolchain of theirs is needed to see it."""
+"""Checks the metadata of the SDK packages, without needing their toolchains."""
 
 from __future__ import annotations
 

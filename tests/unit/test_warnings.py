@@ -1,4 +1,4 @@
-"""Each event that the code can log as a warning has a meaning, and no other."""
+"""Exactly the events that the code can log as warnings have an explanation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 LEVELS = {"WARNING", "ERROR", "CRITICAL"}
 EVENT = re.compile(r"([a-z]+\.[a-z_]+)(?: |$)")
 
-# Logged under names that are put together, or forwarded by a function in between.
+# Events whose names are built at run time, or that are logged through a wrapper.
 MADE_UP = {
     "member.died",
     *(row.event for row in Condition if row.event),
@@ -25,7 +25,7 @@ MADE_UP = {
 
 
 def logged(source: str) -> Iterator[str]:
-    """Events of the calls that name a level from warning on, or are `log.warning(...)` and the like."""
+    """Yields the event names of all log calls at level warning or higher."""
     for node in ast.walk(ast.parse(source)):
         if not isinstance(node, ast.Call):
             continue

@@ -1,4 +1,4 @@
-"""All cases, by importing the modules that have them."""
+"""Registers all cases by importing their modules."""
 
 from tests.conformance.cases import callbacks, calls, crdts, http, opaque, registration, workflows
 from tests.conformance.suite import CASES

@@ -1,4 +1,4 @@
-"""What the user function gets, and what its answers mean."""
+"""Cases for the requests that the user function receives, and for how the node interprets its responses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SAY = ActorSpec(name="clerk", actions=["say"])
 STATE: AnyParts = ("type.googleapis.com/shop.Till", b"\x0a\x01x\xff")
 LATER: AnyParts = ("type.googleapis.com/shop.Till", b"\x0a\x01y\xfe")
 
-# Linux waits so long for something to send an acknowledgement with.
+# Linux delays a TCP acknowledgement by this long, hoping to send it together with data.
 DELAYED_ACK_S = 0.04
 
 
@@ -69,13 +69,13 @@ async def apart(test: Run) -> None:
         return head + end, body
 
     await test.register(SAY, dialect=JAVA, handler=answer)
-    # A connection of one request after the other; the kernel acknowledges the first few at once by itself.
+    # Sequential requests on one connection. The kernel acknowledges the first few without delay.
     times_s = [time.perf_counter()]
     for _ in range(60):
         succeeded(await test.invoke("clerk", "say", PAYLOAD, dialect=JAVA))
         times_s.append(time.perf_counter())
 
-    # Each of the later calls would wait so long; a busy machine slows most of them, but not all.
+    # A delayed acknowledgement would slow all later calls. A busy machine slows most of them, but not all.
     fastest_s = sorted(after - before for before, after in itertools.pairwise(times_s[30:]))[5]
     expect(True, fastest_s < DELAYED_ACK_S, f"{fastest_s:.3f} s a call")
 
@@ -122,11 +122,11 @@ async def no_state(test: Run, dialect: Dialect) -> None:
     expect(True, bool(context.state.type_url) or not context.HasField("state"))
 
 
-# --- state, as long as the activation of an actor without durable state
+# --- state of an actor without durable state, which lasts for one activation
 
 
 def leaving(state: AnyParts | None, tags: dict[str, str] | None = None) -> Handler:
-    """Answers that leave this behind."""
+    """Returns a handler that responds with the given state."""
 
     async def handle(turn: Turn) -> Answer:
         return turn.answer(None, state=state, tags=tags)
@@ -217,7 +217,7 @@ async def idle(test: Run) -> None:
     expect(STATE, await test.state("clerk"), "idle for longer than its timeout")
 
 
-# --- answers that are none
+# --- invalid responses
 
 
 def _bad_answer(claim: str, make: Handler, words: str = "") -> None:

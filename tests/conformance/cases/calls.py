@@ -1,4 +1,4 @@
-"""Calls and what comes back."""
+"""Cases for calls and their replies."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""State of a replicated type: on every node, changed by mutations.
+"""Cases for CRDT state, which is replicated to every node and changed by mutations.
 
-Spawn has none of this; the values are `crdtmesh.v1`'s.
+Spawn has no such state, so the values are messages of `crdtmesh.v1`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MUTATIONS = "type.googleapis.com/crdtmesh.v1.Mutations"
 
 
 def counter(**given: object) -> ActorSpec:
-    """A counter, declared by a tag as released SDKs can."""
+    """Describes a counter actor. The type is declared by a tag, which the released SDKs can send."""
     return ActorSpec(
         name="stock",
         actions=["deliver"],
@@ -38,7 +38,7 @@ def counter(**given: object) -> ActorSpec:
 
 
 def mutations(name: str, *arguments: int | str) -> AnyParts:
-    """One operation."""
+    """Builds a mutations message with one operation."""
     message = Mutations()
     operation = message.operations.add(name=name)
     for argument in arguments:
@@ -47,7 +47,7 @@ def mutations(name: str, *arguments: int | str) -> AnyParts:
 
 
 def doing(state: AnyParts | None) -> Handler:
-    """Answers with this in the place of the state."""
+    """Returns a handler that responds with the given value in the state field."""
 
     async def handle(turn: Turn) -> Answer:
         return turn.answer(PAYLOAD, state=state)
@@ -56,7 +56,7 @@ def doing(state: AnyParts | None) -> Handler:
 
 
 def plain(payload: AnyParts | str | None) -> object:
-    """The value in a payload."""
+    """Decodes the value in a payload."""
     assert isinstance(payload, tuple), payload
     expect(VALUE, payload[0])
     return values.plain_from_value(Value.FromString(payload[1]))[1]

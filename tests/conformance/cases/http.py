@@ -1,4 +1,4 @@
-"""The server itself: paths, types, bounds, health, metrics."""
+"""Cases for the HTTP server itself: paths, content types, limits, health and metrics."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ for _path in ("/health", "/health/liveness", "/health/readiness", "/health/live"
 
 
 async def _exchanged(address: str, request: bytes) -> bytes:
-    """All that the node says to a request until it closes the connection."""
+    """Sends a request and returns all bytes received until the node closes the connection."""
     host, _, port = address.rpartition(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(request)
@@ -257,7 +257,7 @@ async def smuggling(test: Run) -> None:
 
 
 async def _sent(test: Run, request: bytes) -> Response | None:
-    """The response, or None for a connection that was closed."""
+    """Sends a request and returns the response, or None if the node closed the connection."""
     try:
         return await send(test.node, request)
     except (EOFError, ConnectionError):

@@ -1,4 +1,4 @@
-"""State that nobody merges, and instances of templates."""
+"""Cases for opaque state and for instances of templates."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ CLERK = ActorSpec(name="clerk", actions=["say"], kind="UNNAMED", is_stateful=Tru
 
 
 def leaving(state: AnyParts | None, tags: dict[str, str] | None = None) -> Handler:
-    """Answers that leave this behind."""
+    """Returns a handler that responds with the given state."""
 
     async def handle(turn: Turn) -> Answer:
         return turn.answer(PAYLOAD, state=state, tags=tags)
@@ -336,7 +336,7 @@ async def _one_clerk(test: Run, spec: ActorSpec) -> None:
 
 
 async def _repeating(turn: Turn) -> Answer:
-    """Leaves the payload as the state."""
+    """Stores the payload as the new state."""
     value = turn.invocation.value
     return turn.answer(None, state=(value.type_url, value.value))
 

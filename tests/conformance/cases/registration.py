@@ -242,7 +242,7 @@ async def no_revision(test: Run) -> None:
     expect(ERROR, NODE.schema.SpawnResponse.FromString(response.body).status.status)
 
 
-# --- what can't be registered changes nothing
+# --- a rejected registration changes nothing
 
 
 BAD_NAMES = {
@@ -313,7 +313,7 @@ async def malformed(test: Run) -> None:
 
 
 def refused(reply: Reply) -> None:
-    """The registration was refused, in a message that SDKs read."""
+    """Checks that the registration was rejected with a message that the SDKs can read."""
     expect((500, ERROR), (reply.http.status, reply.message.status.status))
     if not reply.message.status.message.startswith("Error on create Actors"):
         raise Failed(f"words expected, got {reply.message}")

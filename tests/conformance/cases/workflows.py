@@ -1,4 +1,4 @@
-"""What an answer sets off, and what runs by itself."""
+"""Cases for workflows that a response triggers (pipes, forwards, side effects, broadcasts), and for timers."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from tests.conformance.suite import (
 
 OUTPUT: AnyParts = ("type.googleapis.com/shop.Receipt", b"\x08\x09")
 SELL = ActorSpec(name="till", actions=["sell"])
-# A chain of stages is shorter than the least; the most is what a node may be made to do by one call.
+# Bounds for the hop limit: high enough for a real chain of stages, low enough to bound the work of one call.
 HOPS_LEAST = 8
 HOPS_MOST = 64
 PRINT = ActorSpec(name="printer", actions=["print"])
 
 
 def then(workflow: Callable[[Any], object]) -> Handler:
-    """Answers with an output, and this workflow."""
+    """Returns a handler that responds with an output and the given workflow."""
 
     async def handle(turn: Turn) -> Answer:
         return turn.answer(OUTPUT, workflow=workflow)
@@ -41,13 +41,13 @@ def then(workflow: Callable[[Any], object]) -> Handler:
 
 
 async def till_and_printer(test: Run, workflow: Callable[[Any], object], dialect: Dialect = NODE) -> None:
-    """The till answers with a workflow, the printer with what it gets."""
+    """Sets up two actors: the till responds with a workflow, and the printer echoes its input."""
     await test.register(SELL, PRINT, dialect=dialect, handler=echo)
     test.on("till", then(workflow), dialect)
 
 
 def calls(test: Run, actor: str) -> list[Turn]:
-    """What the user function got for an actor."""
+    """Returns the invocations that the user function received for an actor."""
     return [turn for turn in test.turns if turn.invocation.actor.name == actor]
 
 

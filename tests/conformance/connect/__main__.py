@@ -1,7 +1,7 @@
-"""`python -m tests.conformance.connect [ARGUMENTS]`: Connect's conformance runner against a node.
+"""`python -m tests.conformance.connect [ARGUMENTS]`: runs Connect's conformance runner against a node.
 
-It takes Go, which builds the runner: some minutes at first. Arguments are the runner's, such as `--run '**/unary/**'`
-and `-v`. Exit status 0: every case passed that the files beside this one don't rule out.
+Needs Go to build the runner, which takes a few minutes the first time. Arguments such as `--run '**/unary/**'` and `-v`
+are passed to the runner. Exits with 0 if all cases pass, except those that the files in this folder exclude.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def main() -> int:
         subprocess.run(["go", "install", package], check=True, env={**os.environ, "GOBIN": folder})
         command = [f"{folder}/connectconformance", "--mode", "server", "--conf", str(FOLDER / "config.yaml")]
         command += ["--skip", f"@{FOLDER}/skipped.txt", "--known-failing", f"@{FOLDER}/known-failing.txt"]
-        # All of them name one node. The runner waits for each for some seconds only, whatever else the machine does.
+        # All servers point to the same node. Start only one at a time, because the runner's start timeout is short.
         command += ["--max-servers", "1"]
         server = ["--", sys.executable, "-m", f"{__package__}.server"]
         return asyncio.run(run([*command, *sys.argv[1:], *server], Path(folder), protos))

@@ -1,4 +1,4 @@
-"""Connect's conformance service as an actor: its requests say what to answer, and it tells what it has seen."""
+"""Connect's conformance service as an actor. Each request specifies the response, which echoes what was received."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The server that Connect's runner starts for each set of cases: it says where the node is that all of them call.
+"""Stub server that Connect's runner starts for each set of cases. It only reports the address of the shared node.
 
-The runner gives a server 10 seconds to begin, and a node on a busy machine takes longer. So `__main__` starts the node.
+The runner gives a server 10 seconds to start, and a node on a busy machine takes longer, so `__main__` starts the node
+beforehand.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from tests.conformance.messages import load
 
 
 def main() -> None:
-    """Answers on standard output what standard input asks for, and stays until it is told to end."""
+    """Reads the runner's request from stdin, writes the response to stdout, and waits to be terminated."""
     messages = load(Path(os.environ["CONFORMANCE_PROTOS"]))
     size = int.from_bytes(sys.stdin.buffer.read(4), "big")
     request = messages["ServerCompatRequest"].FromString(sys.stdin.buffer.read(size))
-    # The second version of HTTP is for gRPC.
+    # HTTP/2 is served by the gRPC endpoint.
     address = os.environ["CONFORMANCE_GRPC" if request.http_version == 2 else "CONFORMANCE_HTTP"]
     host, _, port = address.rpartition(":")
     answer = messages["ServerCompatResponse"](host=host, port=int(port)).SerializeToString()

@@ -1,6 +1,6 @@
-"""`python -m tests.conformance.interop [CASE ...]`: gRPC's interoperability client against a node.
+"""`python -m tests.conformance.interop [CASE ...]`: runs gRPC's interoperability client against a node.
 
-It takes Go, which builds the client. The cases are those that concern a server. Exit status 0: all passed.
+Needs Go to build the client. Only the cases that test a server are run. Exits with 0 if all pass.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ class TestService:
 
 
 def _echo(ctx: Context, request: Any) -> None:
-    """Does what the headers and the request ask for beside the answer."""
+    """Applies the metadata and status that the headers and the request ask for."""
     if initial := ctx.headers.get("x-grpc-test-echo-initial"):
         ctx.set_header("x-grpc-test-echo-initial", initial)
     if trailing := ctx.headers.get("x-grpc-test-echo-trailing-bin"):

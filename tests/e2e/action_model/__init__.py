@@ -1,7 +1,7 @@
-"""The actors of the model, written with the Python SDK.
+"""The actors of the compatibility kit's Action model, written with the Python SDK.
 
-A request lists steps: to reply, forward or fail, and effects. Forwards and effects go to `ActionTwo`, which answers
-nothing and remembers whom it served. What fails returns its status, so that its effects stay.
+A request lists steps (reply, forward or fail) and effects. Forwards and effects go to `ActionTwo`, which returns
+nothing and records its calls. A failing step returns its status instead of raising, so that its effects are kept.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 else:
     _pool = descriptor_pool.Default()
     for _file in read_protos(PROTOS).file:
-        if not _file.name.startswith("google/protobuf/"):  # these are there
+        if not _file.name.startswith("google/protobuf/"):  # protobuf's own files are already loaded
             _pool.AddSerializedFile(_file.SerializeToString())
-    # As generated code does: the SDK reads messages whose classes it finds there.
+    # Register the classes as generated code does, so that the SDK can decode these messages.
     Request, Response, OtherRequest = (
         symbol_database.Default().RegisterMessage(
             GetMessageClass(_pool.FindMessageTypeByName(f"cloudstate.tck.model.action.{name}"))
@@ -87,7 +87,7 @@ class Two:
 
     @action
     def served_since(self, ctx: Context) -> list[str]:
-        """Whom it served since it was asked last."""
+        """Returns the calls that it served since this action was last called."""
         served, self.served = self.served, []
         return served
 
@@ -99,7 +99,7 @@ def _process(ctx: Context, steps: Any) -> Answer:
         if kind == "reply":
             answer = Response(message=step.reply.message)
         elif kind == "forward":
-            # What is piped is the other actor's argument, and its answer is one.
+            # The piped value becomes the other actor's argument, and that actor's result becomes the reply.
             answer = cast("Response", ctx.pipe("ActionTwo", "Call", OtherRequest(id=step.forward.id)))
         elif kind == "fail":
             answer = StatusError("unknown", step.fail.message)

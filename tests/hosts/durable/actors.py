@@ -59,7 +59,7 @@ class OpaqueSource:
 class Worker:
     @action
     async def work(self, ctx: Context, seconds: float) -> str:
-        """Returns another result in each attempt."""
+        """Returns a different result in each attempt."""
         await asyncio.sleep(seconds)
         return uuid.uuid4().hex
 

@@ -1,4 +1,4 @@
-"""Clients that submit durable work at random nodes, and the checks of what became of it."""
+"""Clients that submit durable work at random nodes, and the checks of its outcomes."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""The order of rounds, what is counted, and where processes stay."""
+"""The benchmark harness: the order of rounds, what is measured, and CPU affinity."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kernel is a base only if it is right: it joins deltas as an add-wins set must."""
+"""The packed kernel is a valid baseline only if it joins deltas like an add-wins set."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Children of a benchmark end with it, whatever they do; real processes, because nothing else would show it."""
+"""A benchmark's child processes always end with it. Only real processes can show this."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The benchmark of many keys, with few."""
+"""Runs the scale benchmark with a small number of keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The third author of a text answers sums, and nothing else."""
+"""The editor example's actor evaluates sums in the text, and changes nothing else."""
 
 from __future__ import annotations
 

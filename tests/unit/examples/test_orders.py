@@ -1,4 +1,4 @@
-"""Each station of an order asks for the next one."""
+"""Each stage of an order triggers the next stage."""
 
 from __future__ import annotations
 

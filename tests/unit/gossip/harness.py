@@ -1,6 +1,6 @@
 """A tiny world for `Swim` machines: one virtual clock, one lossy network, no sockets.
 
-The real simulator lives in `simulations`; this one serves tests that need a handful of nodes for some seconds.
+The real simulator is in `simulations`. This harness is for tests that need a few nodes for a few seconds.
 """
 
 import heapq
@@ -48,7 +48,7 @@ class World:
         self._peers: dict[Connection, Connection] = {}
 
     def add(self, name: str, *, port: int = 7946, number: int | None = None, meta: bytes = b"") -> Swim:
-        """Starts a node; its address is made from `number`, by default from the count of names seen."""
+        """Starts a node. Its address is derived from `number`, which defaults to the next unused number."""
         number = len(self.events) + 1 if number is None else number
         endpoint = Endpoint(f"10.0.{number // 250}.{number % 250 + 1}", port)
         swim = Swim(
@@ -76,7 +76,7 @@ class World:
         self._flush(swim.local.endpoint)
 
     def kill(self, swim: Swim) -> None:
-        """Takes a node away without a word."""
+        """Removes a node without a leave message."""
         del self.nodes[swim.local.endpoint]
 
     def act(self, swim: Swim, command: Callable[[int], None]) -> None:
@@ -197,7 +197,7 @@ class World:
 
 
 def present(swim: Swim) -> set[str]:
-    """The names that a node takes for running, itself included."""
+    """Returns the members that a node considers alive, including itself."""
     return {m.name for m in swim.members() if m.is_present}
 
 

@@ -1,4 +1,4 @@
-"""The driver with a core that is a script; its clock is the loop's, moved by hand."""
+"""The driver with a scripted core. The test advances the loop's clock."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from gossip.driver import CoreDriver
 
 
 class Script:
-    """A core that notes its ticks; what it wants is set by the test."""
+    """A fake core that records its ticks. The test sets its outputs and its deadline."""
 
     def __init__(self) -> None:
         self.outgoing: list[str] = []

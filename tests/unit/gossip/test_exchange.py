@@ -1,4 +1,4 @@
-"""Streams of one machine; the other side is played by the test."""
+"""Push/pull streams of one SWIM state machine, with the test acting as the peer."""
 
 import copy
 from dataclasses import replace
@@ -51,7 +51,7 @@ def read(data: bytes) -> Message | None:
 
 
 def request(machine: Swim, message: Message) -> list[Outgoing]:
-    """Plays a peer that sends a request; what the machine answers."""
+    """Sends a request as a peer, and returns the machine's response."""
     stream = machine.accept_stream(PEER, now_ns=0)
     assert stream is not None
     machine.receive_stream(stream, encode_for_stream(message), now_ns=0)
@@ -256,7 +256,7 @@ def test_a_suspicion_that_we_share_is_confirmed_by_the_table_of_a_peer() -> None
 
 
 def seconds_to_death(machine: Swim, name: str) -> int:
-    """When a suspect is declared dead, as things stand: found by letting time pass for copies of the machine."""
+    """Returns the seconds until a suspect is declared dead, by advancing copies of the machine."""
     for seconds in range(1, 100):
         later = copy.deepcopy(machine)
         later.tick(now_ns=seconds * SECOND)

@@ -1,4 +1,4 @@
-"""The page for users of gossip alone: its program runs, and its diagram is the machine's table."""
+"""The gossip library's guide: its example runs, and its diagram matches the state machine."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""Probe rounds and pings for others, one machine at a time; the neighbours are played by the test."""
+"""Probe rounds and indirect pings of one state machine, with the test acting as its neighbours."""
 
 from dataclasses import replace
 from random import Random
@@ -28,7 +28,7 @@ def home(number: int) -> Endpoint:
 
 
 class Node:
-    """One machine with neighbours n1, n2, ...; updates are drained, so that packets hold nothing but what is asked."""
+    """One machine with neighbours n1, n2, ... Its updates are drained, so that packets carry no piggybacked gossip."""
 
     def __init__(self, neighbours: int, config: SwimConfig = LAN) -> None:
         self.now_ns = 0
@@ -78,7 +78,7 @@ class Node:
         return [event.reason for event in self.swim.take_events() if isinstance(event, PacketRejected)]
 
     def _quieten(self) -> None:
-        """Lets the first announcements run out; probes meanwhile are answered."""
+        """Waits until the initial announcements are sent, and answers probes meanwhile."""
         for _ in range(60):
             self.advance(0.05)
             for destination, message in self.sent():
@@ -197,7 +197,7 @@ def test_a_stream_answer_saves_a_member_and_is_reported_as_such() -> None:
     assert [ProbeOutcome.STREAM_ONLY] == node.finished()
 
 
-# --- pings of others
+# --- indirect pings
 
 
 def test_a_ping_for_us_is_answered_where_it_came_from() -> None:

@@ -1,4 +1,4 @@
-"""How often a node contradicts what is claimed of it."""
+"""How often a node refutes claims about itself."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""Several machines in one virtual world: what the rules add up to."""
+"""Several SWIM state machines in one virtual network."""
 
 from dataclasses import replace
 
@@ -164,7 +164,7 @@ def test_two_nodes_of_one_name_are_reported_on_both_and_the_first_stays(has_refu
     world = World(11)
     swims = world.cluster(3)
     world.run(5)
-    if has_refuted:  # now its incarnation is above that with which the second one starts
+    if has_refuted:  # its incarnation is now above the initial incarnation of the second process
         world.act(swims[1], lambda now_ns: swims[1].set_meta(b"new", now_ns=now_ns))
         world.run(5)
     twin = world.add("n2", number=77)

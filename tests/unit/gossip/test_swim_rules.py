@@ -1,4 +1,4 @@
-"""The rules for claims, one node at a time: what is fed in are encoded packets, as from the wire."""
+"""The rules for membership claims, tested on one node with encoded packets."""
 
 import itertools
 from collections.abc import Callable
@@ -35,7 +35,7 @@ VERSIONS = bytes([1, 5, 2, 2, 5, 4])
 
 
 class Node:
-    """One machine and what it said; incarnation 5 is what it knows of its peer."""
+    """One machine and its output. It knows its peer at incarnation 5."""
 
     def __init__(self, config: SwimConfig = LAN, *, peer_state: MemberState | None = MemberState.ALIVE) -> None:
         self.now_ns = 0
@@ -69,7 +69,7 @@ class Node:
         self.swim.tick(now_ns=self.now_ns)
 
     def gossip(self) -> list[Message]:
-        """What is on its way to others after one gossip interval."""
+        """Returns the messages that the node gossips within one interval."""
         self.advance(0.2)
         packets = [out.data for out in self.swim.take_outgoing() if isinstance(out, SendDatagram)]
         return [message for packet in packets for message in PacketLayers().open(packet).messages]
@@ -362,7 +362,7 @@ def test_reclaiming_can_be_delayed_or_forbidden() -> None:
     [(b"", "010202020504"), (bytes([1, 5]), "010502020504"), (bytes([1, 5, 2, 2, 5]), "010502020504")],
 )
 def test_a_member_that_leaves_out_versions_is_passed_on_with_all(announced: bytes, passed_on: str) -> None:
-    """A real agent refuses every table in which one member has none, and takes no claim without them well either."""
+    """A real agent rejects a member table in which any member lacks versions, and mishandles claims without them."""
     node = Node()
     node.feed(alive(6, versions=announced))
 

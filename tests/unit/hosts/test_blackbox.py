@@ -5,7 +5,9 @@ from tests.hosts.blackbox import RealRecord
 
 
 def record(*, promised_ns: int) -> RealRecord:
-    """Two calls of an opaque actor, at 10 and at 20 ns, and one of a merging one; none of them is in a final state."""
+    """Records two calls of an opaque actor, at 10 and 20 ns, and one of a CRDT actor. The final states have none of
+    them.
+    """
     kinds = ((Kind.ADD, "tally", 10), (Kind.ADD, "tally", 20), (Kind.RING, "bell", 10))
     requests = [
         Request(

@@ -8,7 +8,7 @@ MS_NS = 1_000_000
 
 
 def decided(shape: Shape, *, seed: int = 1, apart_ns: int = MS_NS) -> tuple[Decider, list[tuple[int, ...]]]:
-    """When the copies of frames of 100 bytes arrive, one frame each millisecond; counted from the sending of each."""
+    """Sends 100-byte frames at a fixed interval, and returns the delay of each copy of each frame."""
     decider = Decider(seed, Weather(everywhere=shape))
     dues = []
     for number in range(FRAMES):

@@ -28,7 +28,7 @@ def cut(weather: Weather) -> set[tuple[int, int]]:
 
 
 def reached(weather: Weather, size: int, start: int) -> set[int]:
-    """Whom a host reaches in both directions, by others too."""
+    """Returns the hosts that a host can reach over bidirectional links, directly or indirectly."""
     gone = cut(weather)
     found, new = {start}, {start}
     while new:

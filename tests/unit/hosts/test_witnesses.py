@@ -1,4 +1,4 @@
-"""Each promise is found broken when it is, and only then."""
+"""Each checker reports a violation if, and only if, its guarantee is broken."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ COUNT = EntryKey("s", "up-0", "PNCounter")
 
 
 class Told:
-    """A history, written call by call; each begins when the one before has ended."""
+    """Builds a history of sequential calls."""
 
     def __init__(self) -> None:
         self.history = History()
@@ -39,7 +39,7 @@ class Told:
         return self
 
     def broken(self, *values: dict[EntryKey, PlainValue], digests: str = "") -> list[str]:
-        """Names of the checkers that complain; one node for each of the values."""
+        """Returns the names of the checkers that fail, given one node per value."""
         return sorted({text.partition(":")[0] for text in self._judged(values, digests).broken})
 
     def lost(self, *values: dict[EntryKey, PlainValue]) -> int:

@@ -109,7 +109,7 @@ def test_a_first_line_comes_with_what_was_pasted_behind_it(encoding: str, monkey
     with open(reader, encoding="utf-8") as pasted:
         monkeypatch.setattr("sys.stdin", pasted)
 
-        assert "crdtmesh-join\n-1\n" == read_input(first_line=True)  # and does not wait for the end
+        assert "crdtmesh-join\n-1\n" == read_input(first_line=True)  # returns without waiting for the end of input
 
     os.close(writer)
 
@@ -282,7 +282,7 @@ def test_every_command_explains_itself(name: str) -> None:
     ran = CliRunner().invoke(cli, [name, "--help"])
 
     assert 0 == ran.exit_code
-    # The overview's line, which stands apart so that the overview is quick, is the command's own first line.
+    # The overview stores each summary separately to start quickly. It must match the command's own first line.
     assert COMMANDS[name][1] in " ".join(ran.output.split())
 
 

@@ -1,4 +1,4 @@
-"""Times of cron expressions: over changes of clocks, after long pauses, and what is no expression."""
+"""Cron expressions across daylight saving changes and long pauses, and invalid expressions."""
 
 import random
 from datetime import datetime, timedelta
@@ -39,7 +39,7 @@ def shown(time_ms: int | None, zone: str) -> str:
             ],
         ),
         ("0 * * * *", "Europe/Berlin", "2026-03-29T01:30", ["2026-03-29T03:00:00+02:00", "2026-03-29T04:00:00+02:00"]),
-        # In Lord Howe by half an hour; in Apia 2011-12-30 never was, so its time is when it would have ended.
+        # Lord Howe shifts by half an hour. Apia skipped 2011-12-30, so that day's occurrence fires when the gap ends.
         ("15 2 * * *", "Australia/Lord_Howe", "2026-10-03T12:00", ["2026-10-04T02:30:00+11:00"]),
         ("0 12 * * *", "Pacific/Apia", "2011-12-29T13:00", ["2011-12-31T00:00:00+14:00", "2011-12-31T12:00:00+14:00"]),
         ("@daily", "UTC", "2026-02-28T00:00", ["2026-03-01T00:00:00+00:00"]),

@@ -1,4 +1,4 @@
-"""Lengths of time as people write them."""
+"""Parsing durations as people write them."""
 
 from __future__ import annotations
 

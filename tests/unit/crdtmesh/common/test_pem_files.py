@@ -1,4 +1,4 @@
-"""Certificates as editors and mail programs save them serve like clean ones, on every side that reads them."""
+"""PEM files that editors or mail programs have re-encoded work like clean files, wherever they are read."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ AS_SAVED = pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 
 
 def saved(path: Path, pem: bytes, encoding: str) -> Path:
-    """A file as an editor on Windows writes it."""
+    """Writes a file as a Windows editor would."""
     path.write_bytes(pem.decode().replace("\n", "\r\n").encode(encoding))
     return path
 
@@ -41,7 +41,7 @@ def clean() -> tuple[bytes, bytes]:
 
 
 def files(folder: Path, encoding: str) -> tuple[Path, Path]:
-    """An authority, with one that nobody uses behind it, and a node's key and certificate."""
+    """Writes a trust file with a second, unused authority, and a node's key and certificate."""
     own, trusted = clean()
     return saved(folder / "authority.pem", trusted, encoding), saved(folder / "a.pem", own, encoding)
 
@@ -50,7 +50,7 @@ def files(folder: Path, encoding: str) -> tuple[Path, Path]:
 def test_a_node_reads_its_certificate_and_the_first_authority(tmp_path: Path, encoding: str) -> None:
     authority, certificate = files(tmp_path, encoding)
 
-    TlsLinks(NAME, authority=authority, certificate=certificate)  # it shakes hands with itself
+    TlsLinks(NAME, authority=authority, certificate=certificate)  # the constructor performs a handshake with itself
     assert NOW < expiry(certificate.read_bytes())
 
 

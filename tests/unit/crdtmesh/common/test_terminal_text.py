@@ -1,4 +1,4 @@
-"""Users' text where people read it."""
+"""Printing users' text to a terminal."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Replicas whose operations are written as calls, for cases that are told as little stories."""
+"""Test replicas whose operations are written as method calls, which keeps the cases short."""
 
 from __future__ import annotations
 
@@ -12,12 +12,7 @@ Act = Callable[..., Delta[Any]]
 
 
 class Replica:
-    """A state whose operations are written as calls; each gives its delta.
-
-    Attributes:
-        state: the state.
-        now_ms: its wall clock.
-    """
+    """A CRDT state whose operations are method calls that return their delta. `now_ms` is its wall clock."""
 
     def __init__(self, name: str, table: ReplicaTable, letter: str) -> None:
         self.state: State[Any] = State(registry.get(name), table, replica_id=letter.encode() * 16)
@@ -32,18 +27,18 @@ class Replica:
         return act
 
     def is_without_effect(self, operation: str, *arguments: PlainValue) -> bool:
-        """Carries out an operation; whether it was no event."""
+        """Applies an operation, and returns True if it produced no delta."""
         return self.state.apply(Operation(operation, arguments), now_ms=self.now_ms) is None
 
     def takes(self, *others: Replica | Delta[Any]) -> Replica:
-        """Joins what others hold, or deltas."""
+        """Joins other replicas or deltas into this replica."""
         for other in others:
             self.state.join(other.state if isinstance(other, Replica) else other)
         return self
 
     @property
     def value(self) -> Any:
-        """What it reads as."""
+        """The replica's current value."""
         return self.state.value
 
 
@@ -54,7 +49,7 @@ def replicas(name: str, count: int = 2) -> list[Replica]:
 
 
 def same_start(name: str, *acts: tuple[str, tuple[PlainValue, ...]], count: int = 2) -> list[Replica]:
-    """Replicas that all have seen what the first one did."""
+    """Returns replicas that have all observed these operations of the first replica."""
     made = replicas(name, count)
     for operation, arguments in acts:
         getattr(made[0], operation)(*arguments)
@@ -64,7 +59,7 @@ def same_start(name: str, *acts: tuple[str, tuple[PlainValue, ...]], count: int 
 
 
 def meet(*those: Replica) -> Any:
-    """Lets replicas take each other in; what they all read then."""
+    """Merges the replicas with each other, checks that they converge, and returns their value."""
     for _ in those:
         for one in those:
             one.takes(*those)

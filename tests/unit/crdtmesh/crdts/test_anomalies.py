@@ -1,4 +1,4 @@
-"""The known anomalies of replicated data types, each with our answer. Names follow the sheet of anomalies."""
+"""The known anomalies of CRDTs, each with this project's behaviour."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def test_increments_after_a_restart_under_a_fresh_replica_id_are_not_lost() -> N
 
 
 def test_increments_after_a_restart_under_the_old_replica_id_would_be_lost() -> None:
-    """Why a node takes a fresh id at every start: `replica` refuses the old one."""
+    """Shows why a node takes a new replica id at every start, and why `replica` rejects the old id."""
     before, other = pair(PN_COUNTER)
     before.apply(Operation("increment", (5,)))
     other.join(before)
@@ -279,7 +279,7 @@ def test_ballot_takes_the_place_of_the_one_before_it() -> None:
 
 
 def test_one_dot_with_two_contents_reads_the_greater_in_either_order_of_arrival() -> None:
-    """A replica id used twice brings this about; a restored copy of a disk is the usual way."""
+    """A reused replica id causes this, typically after a copy of a disk is restored."""
     mine, _ = pair(PN_COUNTER)
     twin, _ = pair(PN_COUNTER)
     for state, amount in ((mine, 1), (twin, 5)):
@@ -327,7 +327,7 @@ def _large_set_with_index() -> tuple[State[Any], State[Any]]:
 
 
 def _removed(a: State[Any], b: State[Any], element: int) -> Any:
-    """The removal of an element at b, taken in by a."""
+    """Removes an element at b, merges the delta into a, and returns the delta."""
     delta = b.apply(Operation("remove", (element,)))
     assert delta is not None
     a.join(delta)

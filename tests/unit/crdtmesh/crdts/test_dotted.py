@@ -1,4 +1,4 @@
-"""Grow-only, exact, multi-value, flag and remove-wins types: the anomalies that each is there to avoid."""
+"""The grow-only, exact, multi-value, flag and remove-wins types each avoid the anomaly that they exist for."""
 
 from __future__ import annotations
 

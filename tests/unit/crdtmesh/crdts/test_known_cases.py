@@ -1,7 +1,7 @@
-"""Cases that other implementations hold as facts about their types, as facts about ours.
+"""Test cases of other CRDT implementations, applied to our types.
 
-Looked up in the suites of Pekko and Akka Distributed Data, Riak's data types, Automerge and Yjs, and reimplemented.
-Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
+They are reimplemented from the suites of Pekko and Akka Distributed Data, Riak's data types, Automerge and Yjs. If our
+result differs, the case says so, and docs/reference/types/README.md documents it.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ def test_map_with_overlapping_keys_keeps_what_each_side_has_not_removed() -> Non
 
 @pytest.mark.parametrize(("name", "expected"), [("ORMap", ("B2",)), ("UWMap", ("B", "B2")), ("RWMap", None)])
 def test_map_key_removed_by_one_and_updated_by_another(name: str, expected: PlainValue) -> None:
-    """Akka's map brings the old content back whenever an update is concurrent, as UWMap does; here the map says."""
+    """Akka's map restores the old content after a concurrent update, as UWMap does. Here it depends on the map type."""
     a, b = same_start(name, ("update", ("b", "ORSet", "add", "B")))
     a.remove("b")
     updated = b.update("b", "ORSet", "add", "B2")
@@ -114,7 +114,7 @@ def test_map_key_removed_in_both_timelines_holds_only_what_came_after(name: str)
 
 
 def test_map_value_replaced_by_removal_and_update_is_not_merged_with_the_old_one() -> None:
-    """Akka's documentation warns of this in so many words; one context for the map and all in it makes it safe."""
+    """Akka's documentation warns against this. It is safe here, because a map and its values share one context."""
     a, b = same_start("ORMap", ("update", ("b", "GSet", "add", "B")))
     a.remove("b")
     a.update("b", "GSet", "add", "B2")

@@ -1,7 +1,7 @@
-"""Cases that Cloudstate's compatibility kit and its proxy hold as facts about their types, as facts about ours.
+"""Test cases of Cloudstate's compatibility kit and proxy, reimplemented for our types.
 
-Reimplemented: `here` stands for the replica whose function is called, `there` for those whose deltas come in between.
-Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
+`here` is the replica whose function is called, and `there` the replicas whose deltas arrive in between. If our result
+differs, the case says so, and docs/reference/types/README.md documents it.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def test_element_that_came_from_there_is_no_news_here_for_a_grow_only_set() -> N
 
 
 def test_adding_what_is_in_the_set_is_an_event_which_a_removal_elsewhere_does_not_undo() -> None:
-    """For Cloudstate it is none; so a removal that crosses it wins there."""
+    """In Cloudstate this add has no effect, so a concurrent removal wins there."""
     here, there = same_start("ORSet", ("add", ("a",)))
     assert not here.is_without_effect("add", "a")
     there.remove("a")
@@ -84,7 +84,7 @@ def test_set_removes_what_is_there_and_nothing_for_what_is_not() -> None:
 
 
 def test_register_that_was_never_set_reads_nothing() -> None:
-    """Cloudstate's function has to set one at once, as its protocol has no register without a value."""
+    """A Cloudstate function must set a value immediately, because its protocol has no empty register."""
     assert replicas("LWWRegister", 1)[0].value is None
 
 
@@ -106,7 +106,7 @@ def test_reverse_clock_is_the_register_of_the_first_write() -> None:
 
 
 def test_custom_clock_that_runs_back_loses_nothing_that_has_seen_what_it_replaces() -> None:
-    """Cloudstate's CUSTOM drops a write with a smaller number at once, its AUTO_INCREMENT writes on as ours does."""
+    """Cloudstate's CUSTOM clock drops a write with a smaller number. Its AUTO_INCREMENT clock behaves like ours."""
     here, there = replicas("LWWRegister")
     here.now_ms = 1_000_000
     here.set("two")
@@ -116,7 +116,7 @@ def test_custom_clock_that_runs_back_loses_nothing_that_has_seen_what_it_replace
 
 
 def test_writes_of_one_time_are_decided_by_the_greater_replica_id() -> None:
-    """By the lower address in Cloudstate."""
+    """In Cloudstate, the lower address wins."""
     here, there = replicas("LWWRegister")
     there.set("of b")
     here.set("of a")
@@ -136,7 +136,7 @@ def test_flag_is_on_once_anybody_has_enabled_it() -> None:
 
 
 def test_flag_may_be_switched_off_again() -> None:
-    """Cloudstate's may not, and has no operation for it; who never calls `disable` has Cloudstate's."""
+    """Cloudstate's flag cannot be switched off. Ours behaves the same if `disable` is never called."""
     here, there = same_start("EWFlag", ("enable", ()))
     here.disable()
     assert meet(here, there) is False

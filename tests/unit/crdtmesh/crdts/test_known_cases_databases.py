@@ -1,7 +1,7 @@
-"""Cases of replicated databases and of Lasp's types, as facts about ours.
+"""Test cases of replicated databases and of Lasp's types, applied to our types.
 
-Looked up in AntidoteDB's and Lasp's suites, and in what the makers of Redis Active-Active and Roshi write of their
-types; reimplemented. Where ours answers otherwise, the case says so; docs/reference/types/README.md tells users.
+They are reimplemented from the suites of AntidoteDB and Lasp, and from the documentation of Redis Active-Active and
+Roshi. If our result differs, the case says so, and docs/reference/types/README.md documents it.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def test_rights_that_were_given_may_be_given_back_and_no_more_than_those() -> No
 
 
 def test_flag_that_disabling_wins_begins_off() -> None:
-    """Lasp's begins on, since it keeps nothing but disablings; here a key that is removed reads as one never used."""
+    """Lasp's flag starts on, because it stores only disables. Here a removed key must read like an unused key."""
     here, there = replicas("DWFlag")
     assert here.value is False
     here.enable()
@@ -145,7 +145,7 @@ def test_field_of_a_hash_that_one_side_deletes_and_the_other_counts_on_holds_wha
 
 
 def test_removal_takes_what_it_has_seen_whatever_the_clocks_say() -> None:
-    """Roshi's writers bring their own times, and a write of an older one than is there has no effect."""
+    """In Roshi, writers supply timestamps, and a write with an older timestamp has no effect."""
     a, b = replicas("LWWMap")
     a.now_ms, b.now_ms = 2_000, 1_000
     a.put("k", 1)
@@ -156,7 +156,7 @@ def test_removal_takes_what_it_has_seen_whatever_the_clocks_say() -> None:
 
 
 def test_of_a_put_and_a_removal_that_have_not_seen_each_other_the_put_holds() -> None:
-    """In Roshi the one with the greater time; of equal ones the first to arrive."""
+    """In Roshi, the greater timestamp wins, and the first to arrive wins a tie."""
     a, b = same_start("LWWMap", ("put", ("k", 1)))
     a.now_ms, b.now_ms = 2_000, 1_000
     a.remove("k")

@@ -1,4 +1,4 @@
-"""One update of many operations costs what they are, not the square of their number."""
+"""The cost of an update is linear in its number of operations, not quadratic."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from crdtmesh.replication.state.shard import Shard
 
 
 def counted(monkeypatch: pytest.MonkeyPatch, module: Any, name: str) -> list[str]:
-    """One item for each call of a function."""
+    """Patches a function, and returns a list that gets one item per call."""
     calls: list[str] = []
     function: Callable[..., Any] = getattr(module, name)
 
@@ -39,7 +39,7 @@ def counted(monkeypatch: pytest.MonkeyPatch, module: Any, name: str) -> list[str
 
 
 def updated(operations: list[Operation], kind: str = "UWMap") -> Any:
-    """What a map reads as after one update."""
+    """Returns a map's value after one update."""
     shard = Shard("shops", HybridClock(bytes(16)), number=0, table=ReplicaTable())
     entry = shard.entries.make(EntryName("k", kind), registry.get(kind))
     shard.update(entry, operations, 1)
@@ -130,12 +130,12 @@ def test_a_long_list_is_read_in_rows_and_written_to_the_same_bytes(monkeypatch: 
 
     assert state.value == other.value
     assert state.encode() == other.encode()
-    assert len(written) < 3 * 300  # each time the row with the changed element goes one by one
+    assert len(written) < 3 * 300  # each time, only the row with the changed element is written item by item
     assert len(read) < 20
 
 
 def test_a_deletion_does_not_look_at_the_rest_of_a_document(monkeypatch: pytest.MonkeyPatch) -> None:
-    looked = counted(monkeypatch, json_tree, "spans")  # at all facts, for whether everything goes
+    looked = counted(monkeypatch, json_tree, "spans")  # a full scan that checks whether everything is removed
     document = State(JSON_DOCUMENT, ReplicaTable(), replica_id=bytes(16))
     document.apply(Operation("set", (["lines"], list(range(200)))))
     for _ in range(199):

@@ -1,4 +1,4 @@
-"""UWMap and RWMap beside ORMap: what a removal does to updates that it has not seen, by name."""
+"""How removals affect concurrent updates in UWMap and RWMap, compared with ORMap."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_update_wins_also_survives_a_value_recreated_after_the_removal() -> None
 
 
 def test_update_wins_keeps_what_its_own_removals_took_out() -> None:
-    """The emptied value says which elements are gone; without that a concurrent update would bring them back."""
+    """The emptied value records the removed elements. Otherwise a concurrent update would restore them."""
     a, b = states(UW_MAP)
     a.apply(add("old"))
     exchange(a, b)
@@ -189,9 +189,9 @@ def test_update_wins_refuses_sums_at_any_depth_and_says_what_to_take(kind: str) 
 
 
 def test_update_wins_refuses_texts_at_any_depth_and_says_what_to_take() -> None:
-    """Whoever removed the key and wrote on would number new characters like old ones that a content brings back.
+    """A writer that removed the key would reuse the ids of old characters, which a concurrent update can restore.
 
-    One of the two would be lost in each replica, although nobody had removed it.
+    Each replica would then lose one of the two characters, although nobody removed it.
     """
     (a,) = states(UW_MAP, 1)
     for way in ((), ("ORMap", "update", "l"), ("RWMap", "update", "l")):

@@ -1,4 +1,4 @@
-"""What rare arguments and clocks must not do: make replicas differ, lock a state, or end in an error without words."""
+"""Unusual arguments and clocks must not make replicas diverge, block a state, or raise an unexplained error."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_a_document_of_many_empty_lists_is_refused_before_it_locks_its_map() -> 
 def test_an_update_of_several_fields_wins_over_all_that_it_has_seen() -> None:
     x, y, z = (state("JsonDocument", number) for number in (1, 2, 3))
     x.apply(Operation("set", (["b"], "far")), now_ms=10**9)
-    y.join_encoded(x.encode(), now_ms=1_000)  # further ahead than its clock follows
+    y.join_encoded(x.encode(), now_ms=1_000)  # beyond the drift that its clock accepts
     z.apply(Operation("set", (["b"], "z")), now_ms=9 * 10**8)
     y.apply(Operation("update", ([], {"a": 1, "b": "y"})), now_ms=1_000)
     y.join_encoded(z.encode(), now_ms=1_000)

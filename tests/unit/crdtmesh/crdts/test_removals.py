@@ -1,4 +1,4 @@
-"""Every data type but one has an operation that leaves nothing of what it has seen."""
+"""Every data type except one has an operation that removes everything that it has observed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Values of types that a node does not know: kept, joined, removed by the dot, passed on, and never lost."""
+"""A node stores, joins, removes and forwards values of types that it does not know, and never loses them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ MAPS = [pytest.param(each, id=each.name) for each in (OR_MAP, UW_MAP, RW_MAP)]
 
 @contextmanager
 def known() -> Iterator[None]:
-    """While this holds, the node is one that has the type."""
+    """Registers the type for the duration of the block, as on a node that knows it."""
     registry._LOADED["Later"] = LATER
     try:
         yield
@@ -137,7 +137,7 @@ def test_update_of_an_unknown_type_is_refused_before_a_dot_is_taken(data_type: D
 @settings(max_examples=150)
 @given(data=st.data())
 def test_histories_by_way_of_a_node_without_the_type_read_as_without_it(data: st.DataObject) -> None:
-    """The node takes deltas in any order, some twice, some never, removes a key, and is asked for all it holds."""
+    """The node receives deltas reordered, duplicated or not at all, removes a key, and sends its whole state."""
     world = World(OR_MAP)
     tags = st.sampled_from("xy")
     drawn = st.one_of(

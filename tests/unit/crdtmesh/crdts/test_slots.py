@@ -1,4 +1,4 @@
-"""First writes, extremes, two-phase sets, votes and bounded counters: what users must be able to rely on."""
+"""Guarantees of first-write-wins and min/max registers, two-phase sets, votes and bounded counters."""
 
 from __future__ import annotations
 

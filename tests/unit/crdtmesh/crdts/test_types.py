@@ -1,4 +1,4 @@
-"""Data types one by one: arguments, limits, what is read; and the state that holds one in the hand."""
+"""The arguments, limits and values of each data type, and the `State` wrapper."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def test_delta_group_removes_from_a_large_set_what_it_does_not_name() -> None:
 
 
 def test_large_set_forgets_superseded_siblings() -> None:
-    """Dots that were replaced under their own key leave the index, or they would touch their successor once more."""
+    """Superseded dots must leave the index, or their removal would affect their successor again."""
     table = ReplicaTable()
     a, b, holder = (state(OR_SET, owner, table) for owner in (b"a", b"b", b"c"))
     for number in range(40):

@@ -1,4 +1,4 @@
-"""Who is at an endpoint, and what that one may do."""
+"""Authentication and authorization at the endpoints."""
 
 from __future__ import annotations
 
@@ -252,7 +252,8 @@ def with_ticket(*keys: str, issuer: str = "client/till", policies: Policies | No
 def test_a_ticket_lets_a_page_call_what_it_names_and_nothing_else() -> None:
     access, shown = with_ticket("shop/Cart/ann", "shop/stock*")
     for method in (*METHODS, "crdtmesh.v1.Cluster/Leave"):
-        if method not in ("contract", "documents"):  # documents judge by its keys, see `edge.documents.authorization`
+        # Documents are authorized by key, see `edge.documents.authorization`.
+        if method not in ("contract", "documents"):
             with pytest.raises(Forbidden, match="role"):
                 entered(access, method, authorization=shown, foreign="Origin")
 

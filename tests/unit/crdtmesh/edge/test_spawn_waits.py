@@ -1,4 +1,4 @@
-"""Instances that are spawned while the node's own host is on its way."""
+"""Spawning instances while the node's own host is still starting."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
 
 class Engine:
-    """Knows no template until its host has come."""
+    """A fake engine that knows no template until its host has connected."""
 
     def __init__(self, *, awaits_host: bool) -> None:
         self.runtime = SimpleNamespace(awaits_host=awaits_host, instances=SimpleNamespace(kind=self.kind))

@@ -1,4 +1,4 @@
-"""Unary calls in flight: what gathers before the cores are driven."""
+"""Unary calls in flight are batched before the cores are driven."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Times of actions are taken down while somebody looks, and at no other time."""
+"""Action durations are recorded only while somebody is reading them."""
 
 from crdtmesh.engine.action_times import MEASURE_FOR_S, OPEN_MAX, ActionTimes, ActionTotals
 from crdtmesh.runtime.address import ActorAddress
@@ -8,7 +8,7 @@ MILK = ActorAddress("shops", "milk", "")
 
 
 class Bench:
-    """Turns that take as long as is said."""
+    """Runs turns with given durations."""
 
     def __init__(self) -> None:
         self.now_s = 0.0

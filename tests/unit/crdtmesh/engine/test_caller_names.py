@@ -1,4 +1,4 @@
-"""Names of callers: of one call, of a whole stream, of actors and nodes, and no more than there is room for."""
+"""Caller names for calls, streams, actors and nodes, and the limit on their number."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The engine between real cores, with a disk that answers when the test says so."""
+"""The engine with real cores, and a disk whose commits the test completes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ KEY = EntryKey("shops", "stock", "PNCounter")
 
 
 class Bench:
-    """An engine, what it wrote, what it sent and what its caller got."""
+    """An engine that records its writes, its messages and its replies."""
 
     def __init__(self) -> None:
         replica = Replica(
@@ -80,7 +80,7 @@ async def bench() -> Bench:
 
 
 async def take_push(bench: Bench) -> None:
-    """The node gets an update of a peer, whose commit nobody waits for, and gives it to the disk."""
+    """Delivers a peer's update, which the node writes to disk without anybody waiting for the commit."""
     peer = Replica(ReplicationOptions(), node="b", replica_id=b"b" * 16, rng=random.Random(1), now_ns=0, wall_ms=1_000)
     peer.peer_up("a", now_ns=0)
     peer.update(KEY, (Operation("increment", (1,)),), ticket=None, wall_ms=1_000)
@@ -150,7 +150,7 @@ async def test_other_calls_are_served_while_a_large_update_is_offloaded(
         bench.engine.persisted(bench.written[-1], None)
         await bench.engine.flushed()
     finally:
-        may_end.set()  # or the interpreter waits for the thread
+        may_end.set()  # otherwise the interpreter waits for the thread at exit
 
     assert [(1, STATE_CHANGED, b"5")] == bench.replies
     await worked_out
@@ -201,7 +201,7 @@ async def test_commit_that_finishes_during_the_pass_that_starts_waiting_is_repor
     is_awaited = type(bench.engine.replica).awaits_disk
 
     def finish_first(replica: Replica) -> bool:
-        """The disk is done when the turn is about to say that something waits for it."""
+        """Completes the commit just before the loop iteration reports that it is awaited."""
         bench.engine.commits.finished(bench.written[-1], None)
         return bool(is_awaited.__get__(replica))
 
@@ -270,7 +270,7 @@ async def test_after_a_failed_commit_nothing_is_acknowledged(bench: Bench) -> No
 
 
 class HandedOut:
-    """A host: the actors whose turns it got, and the number of the last one."""
+    """A fake host that records the actors of its turns, and the last turn number."""
 
     def __init__(self) -> None:
         self.actors: list[str] = []
@@ -285,13 +285,13 @@ class HandedOut:
 
 
 async def rest() -> None:
-    """All that the engine does by itself, without an input."""
+    """Lets the engine run until it is idle."""
     for _ in range(20):
         await asyncio.sleep(0)
 
 
 async def test_forwarded_call_starts_without_waiting_for_another_input(bench: Bench) -> None:
-    """The reply has nothing to wait for, so it leaves at the end of a turn. Then a majority, this node, is asked."""
+    """The reply has nothing to wait for, so it is sent at the end of the iteration. Then a one-node quorum is asked."""
     engine, sink = bench.engine, HandedOut()
     engine.replica.update(voters_key("shops"), [Operation("add", ("a",))], ticket=None, wall_ms=1_000)
     named = [ActorAddress("shops", name) for name in ("first", "second")]

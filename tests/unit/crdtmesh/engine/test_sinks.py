@@ -19,7 +19,7 @@ MESSAGE: Final = ChannelMessage("", b"news", None)
 
 
 class Taker:
-    """Notes everything that is delivered."""
+    """Records everything that is delivered."""
 
     def __init__(self) -> None:
         self.taken: list[object] = []

@@ -1,4 +1,4 @@
-"""The timer of an engine is armed again only when its deadline moves, and when it has fired."""
+"""The engine's timer is re-armed only if its deadline changes or it has fired."""
 
 import asyncio
 from collections.abc import Callable
@@ -22,7 +22,7 @@ class Handle:
 
 
 class Loop:
-    """Notes what is armed."""
+    """A fake loop that records the timers."""
 
     def __init__(self) -> None:
         self.handles: list[Handle] = []

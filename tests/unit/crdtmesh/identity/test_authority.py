@@ -1,4 +1,4 @@
-"""What an authority signs, and what it does not."""
+"""Which requests a certificate authority signs or rejects."""
 
 import datetime as dt
 import ssl

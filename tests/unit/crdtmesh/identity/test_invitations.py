@@ -1,4 +1,4 @@
-"""Tokens, and the book that counts their uses and tries."""
+"""Invitation tokens, and the record of their uses and failed attempts."""
 
 import dataclasses
 import json

@@ -1,4 +1,4 @@
-"""The key file of gossip."""
+"""The gossip key file."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a certificate's name is, and what is none."""
+"""Valid and invalid names in certificates."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Tickets say what their holder may do, and can't be made or changed without a key."""
+"""Access tickets state what their holder may do, and cannot be forged or altered without a key."""
 
 from __future__ import annotations
 

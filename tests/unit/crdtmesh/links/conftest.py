@@ -28,12 +28,12 @@ class Pair:
         self.written: dict[LinkSession, bytearray] = {self.dialler: bytearray(), self.acceptor: bytearray()}
 
     def exchange(self) -> None:
-        """Carry bytes both ways until nothing more is said."""
+        """Carries bytes in both directions until both sides are quiet."""
         while self.carry(self.dialler) | self.carry(self.acceptor):
             pass
 
     def carry(self, source: LinkSession) -> bool:
-        """Carry what one side has to say; whether that was anything."""
+        """Delivers one side's outgoing bytes, and returns whether there were any."""
         self.collect(source)
         data = source.take_outgoing()
         self.written[source] += data
@@ -82,7 +82,7 @@ MakePair = Callable[..., Pair]
 
 @pytest.fixture
 def make_pair() -> MakePair:
-    """Make a pair; options, identities by keyword; `up=False` leaves the handshake to the test."""
+    """A factory for pairs, with options and identities as keywords. `up=False` leaves the handshake to the test."""
 
     def make(
         *,

@@ -1,4 +1,4 @@
-"""Settings, identities, and the rule about addresses beyond loopback."""
+"""Link settings, identities, and the rule for non-loopback addresses."""
 
 from __future__ import annotations
 

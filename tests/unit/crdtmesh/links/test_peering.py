@@ -1,4 +1,4 @@
-"""Who dials, which connection stays, and how long to wait."""
+"""Peering: which side dials, which connection is kept, and how long to wait."""
 
 from __future__ import annotations
 

@@ -80,7 +80,7 @@ def test_hello_that_does_not_fit_is_refused_naming_what_was_expected_and_what_ca
     assert reason is closed.reason
     assert expected in closed.detail
     assert came in closed.detail
-    # The side that dialled is told the same, so either operator finds the cause.
+    # The dialling side gets the same reason, so that either operator can find the cause.
     assert reason is pair.closed(pair.dialler).reason
     assert closed.detail[:20] in pair.closed(pair.dialler).detail.replace('\\"', '"')
 
@@ -206,7 +206,7 @@ def test_idle_link_stays_up_for_an_hour_and_measures_the_round_trip(make_pair: M
     pair.advance(3600)
     assert (State.UP, State.UP) == (pair.dialler.state, pair.acceptor.state)
     assert 0 == pair.dialler.round_trip_ns
-    # A ping per interval of silence and side at most: nothing here grows with anything but time.
+    # Each side sends at most one ping per idle interval, so the traffic depends only on time.
     assert pair.dialler.counters.frames_out <= 2 * 3600 / 3 + 2
 
 

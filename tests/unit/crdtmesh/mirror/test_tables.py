@@ -1,4 +1,4 @@
-"""Tables of a mirror: which entry stands where, and what its state becomes."""
+"""Tables of a mirror: which table stores an entry, and how its state becomes rows."""
 
 from __future__ import annotations
 

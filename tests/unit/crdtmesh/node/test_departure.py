@@ -1,4 +1,4 @@
-"""A node whose data goes with it leaves the voter lists, unless nobody would stay on them."""
+"""A node with ephemeral storage leaves the voter lists when it stops, unless it is the last voter."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_nodes_that_stop_at_once_all_stay_on_the_list() -> None:
         ([{"b": 40_000, "c": 50_000}, {"b": 20_000, "c": 30_000}, {"b": 0, "c": 20_000}], True, False),
         ([{"b": 40_000}], False, True),
         ([{"b": 40}], False, False),  # in flight from a third node
-        ([{}], False, False),  # of an earlier release
+        ([{}], False, False),  # a peer of an earlier release
         ([{"gone": 0}], False, False),
     ],
 )
@@ -100,7 +100,7 @@ async def test_what_a_node_has_goes_to_those_that_vote_since_others_may_be_going
 
 
 class Members:
-    """The membership as `remove_member` asks for it."""
+    """A fake membership with only what `remove_member` needs."""
 
     def __init__(self, *present: str) -> None:
         self.present = present
@@ -157,7 +157,7 @@ async def test_before_a_removal_a_majority_is_brought_up_to_date_if_there_is_one
 
 
 async def test_leaving_node_hands_its_state_over_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its machine may be given back as soon as it has stopped."""
+    """Its machine may be released as soon as the node has stopped."""
     monkeypatch.setattr(departure, "REPAIR_PERIOD_S", 0.001)
     nodes = await mesh("a", "b")
     told = [50_000, 10_000, 0]

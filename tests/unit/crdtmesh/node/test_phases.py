@@ -1,4 +1,4 @@
-"""What a node still does for others after each thing that may happen to it."""
+"""Which services a node still provides in each phase of its life cycle."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `status` shows, while others want their turns."""
+"""Computing `status` does not block other work on the loop."""
 
 from __future__ import annotations
 

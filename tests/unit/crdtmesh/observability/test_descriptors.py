@@ -1,4 +1,4 @@
-"""How many file descriptors a process has, also when it has no more for the look."""
+"""Counting a process's file descriptors, also if none is free for the count itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Copies of stores: whole, checked, and of one moment."""
+"""Copies of stores are complete, verified and consistent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a store has shown survives a power cut: the real SQLite on a disk that has only what was synced."""
+"""Data that a store has returned survives a power cut. Uses real SQLite on a disk that keeps only synced data."""
 
 from __future__ import annotations
 
@@ -42,16 +42,17 @@ os.kill(os.getpid(), signal.SIGKILL)
 
 @dataclass
 class Machine:
-    """A folder whose disk forgets what was not synced."""
+    """A folder whose disk loses unsynced data."""
 
     library: Path
     folder: Path
     disk: Path
 
     def run(self, *steps: str) -> list[str]:
-        """Runs a store that writes these rows, and is killed in the sync of one more; returns its rows, then outcomes.
+        """Runs a store that writes these rows and is killed while syncing one more. Returns its rows, then the
+        outcomes.
 
-        The sync behind the step `fail` fails, and the store is killed after the last step.
+        With a step `fail`, the following sync fails, and the store is killed after the last step.
         """
         environment = {"LD_PRELOAD": str(self.library), "DISK": str(self.disk), "WATCHED": str(self.folder)}
         ran = subprocess.run(
@@ -66,7 +67,7 @@ class Machine:
         return ran.stdout.splitlines()
 
     def cut_power(self) -> str:
-        """What a store holds of which only the disk is left."""
+        """Simulates a power cut, and returns what the store then holds."""
         shutil.rmtree(self.folder)
         self.folder.mkdir()
         for line in (self.disk / "names").read_text().splitlines():

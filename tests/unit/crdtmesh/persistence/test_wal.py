@@ -1,4 +1,4 @@
-"""A damaged write-ahead log stops the start; one that a crash cut short does not."""
+"""A corrupt write-ahead log prevents startup, but a log that a crash truncated does not."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ COMMITS = 6
 
 @pytest.fixture
 def crashed(tmp_path: Path) -> Path:
-    """A directory as a kill leaves it, with several commits in its log."""
+    """A directory as a killed process leaves it, with several commits in its log."""
     done: SimpleQueue[int] = SimpleQueue()
     store = SqliteStore(options(tmp_path / "live"), lambda seq, _: done.put(seq))
     store.open()
@@ -48,7 +48,7 @@ def flip(path: Path, at: int) -> None:
 
 
 def lose_index(directory: Path) -> None:
-    """As when the machine went down as well: what was not synced is not there."""
+    """Deletes the unsynced WAL index, as a machine crash would."""
     (directory / f"{DATABASE_NAME}-shm").unlink()
 
 

@@ -1,4 +1,4 @@
-"""Replicas wired by hand: a network that delivers what it is told to, and disks that sync when they are told to."""
+"""A test mesh of replicas, in which the test decides when messages are delivered and when disks sync."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def increment(amount: int = 1) -> Operation:
 
 @dataclass
 class Node:
-    """One replica with its disk. `unsynced` are the groups that a crash forgets; `ahead_ms` is wrong with its clock."""
+    """One replica with its disk. A crash loses the `unsynced` groups, and `ahead_ms` is the error of its clock."""
 
     name: str
     replica: Replica
@@ -75,7 +75,7 @@ class Node:
     ahead_ms: int = 0
 
     def flush(self) -> None:
-        """Takes outputs and events."""
+        """Collects the replica's outputs and events."""
         for output in self.replica.take_outgoing():
             if isinstance(output, Persist):
                 self.unsynced.append(output)
@@ -136,13 +136,13 @@ class Mesh:
         )
 
     def shard(self, name: str, key: EntryKey) -> Shard:
-        """The shard of a key at a node, which has something in it."""
+        """Returns the shard of a key at a node. The shard must exist."""
         shard = self[name].replica._systems.find_for(key)
         assert shard is not None
         return shard
 
     def forget_all(self, name: str) -> None:
-        """Has a node forget all that its index may, also what others lack, as if a limit was hit."""
+        """Trims a node's index as far as possible, as if it had hit a limit, including events that peers lack."""
         replica = self[name].replica
         for shard in replica._systems:
             if not replica._event_writer.checkpoints.is_running and not replica._transfer.holds(shard):
@@ -164,7 +164,7 @@ class Mesh:
         self[b].replica.peer_down(a, now_ns=self.now_ns)
 
     def push_whole(self, name: str) -> None:
-        """Has a node describe no push by earlier ones, so that any of them may be lost alone."""
+        """Resets a node's push compression, so that the next push does not depend on earlier pushes."""
         self[name].replica._kernel.outbox._compressor = Compressor()
 
     def update(self, name: str, key: EntryKey, *operations: Operation, ticket: Hashable | None = None) -> UpdateResult:
@@ -208,7 +208,7 @@ class Mesh:
             node.replica.tick(now_ns=self.now_ns, wall_ms=self.wall_ms + node.ahead_ms)
 
     def settle(self, rounds: int = 40) -> None:
-        """Rounds of anti-entropy until all agree; fails when they don't."""
+        """Runs anti-entropy rounds until the nodes converge, and fails if they do not."""
         for _ in range(rounds):
             self.drain()
             if self.agree():
@@ -222,12 +222,12 @@ class Mesh:
         return {system: replica.digest(system).hex() for system in replica.systems()}
 
     def agree(self) -> bool:
-        """All nodes hold equal entries."""
+        """Returns whether all nodes have converged."""
         systems = {system for node in self.nodes.values() for system in node.replica.systems()}
         return all(len({node.replica.digest(system) for node in self.nodes.values()}) == 1 for system in systems)
 
     def restart(self, name: str, *, keep_disk: bool = True) -> None:
-        """Crashes a node: what was not synced is gone, its links are down, its replica id is a new one."""
+        """Crashes and restarts a node. It loses unsynced data and its links, and gets a new replica id."""
         for other in self.nodes:
             if other != name:
                 self[other].replica.peer_down(name, now_ns=self.now_ns)
@@ -265,7 +265,7 @@ class Mesh:
         )
 
     def enlist(self, *names: str, system: str = "_mesh") -> None:
-        """Has nodes put themselves on a voter list, and lets it settle."""
+        """Registers nodes on a voter list, and waits for the mesh to converge."""
         for name in names:
             self.update(name, voters_key(system), add(name))
         self.settle()
@@ -287,13 +287,13 @@ def connected(names: str, options: ReplicationOptions | None = None) -> Mesh:
 
 
 def pushes(mesh: Mesh, name: str) -> list[SendTo]:
-    """Syncs and takes what a node pushes, without delivering it; what levels ask is lost."""
+    """Syncs a node and returns its pushes without delivering them. Its quorum requests are dropped."""
     mesh[name].sync()
     return [message for message in mesh.take_sent(name) if kind_of(message) < messages.Kind.PUSH_RESET]
 
 
 def payload_of(table: ReplicaTable, key: EntryKey, event: ReplicatedEvent) -> bytes:
-    """The payload of an event of the shard of a key."""
+    """Encodes an event as a push for the shard of a key."""
     sections = [(shard_number(key.key, SHARDS_DEFAULT), [event])]
     body = messages.encode_push(table, 0, sections)
     return WHOLE + messages.header(messages.Kind.PUSH, SHARDS_DEFAULT, key.system) + body

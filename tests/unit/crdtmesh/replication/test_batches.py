@@ -1,4 +1,4 @@
-"""Several entries in one event: all or nothing, here and on every other replica."""
+"""An event that changes several entries is atomic, locally and on every other replica."""
 
 from __future__ import annotations
 
@@ -192,7 +192,7 @@ def test_repeated_batch_waits_for_voters_although_its_events_were_trimmed() -> N
         for name in "ab":
             mesh[name].sync()
             for message in mesh.take_sent(name):
-                # Only the questions arrive, and not what they are about.
+                # Only the confirmation messages arrive, and not the updates that they refer to.
                 if kind_of(message) in {messages.Kind.CONFIRM, messages.Kind.CONFIRMED}:
                     mesh.deliver(name, message)
     assert (None, None) == (mesh.value("b", STOCK), mesh.value("b", LIST))

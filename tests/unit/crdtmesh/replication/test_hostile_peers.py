@@ -1,4 +1,4 @@
-"""Peers that send what they should not, and two nodes under one replica id: counted, reported, and without a trace."""
+"""Invalid messages from peers, and two nodes with one replica id, are counted and reported and change no state."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_payload_of_a_peer_without_a_link_is_rejected() -> None:
 
 
 def doubled(mesh: Mesh) -> Mesh:
-    """A mesh whose node `a` runs under the replica id of this mesh's `a`, which seeds it the same way."""
+    """Returns a second mesh with the same seed, so that its node `a` has the same replica id."""
     twin = Mesh(mesh.nodes)
     twin.connect_all()
     twin.drain()
@@ -129,7 +129,7 @@ def test_clock_far_ahead_is_reported_once_and_does_not_drag_ours() -> None:
     assert ["clock_drift"] == mesh.alarms("b")
     assert {"a"} == mesh["b"].replica.drifting, "status names it as long as that lasts"
     assert 3 == mesh.value("b", PRICE)
-    # The poisoned key stays writable, and the poison stays with it.
+    # The poisoned key stays writable, and the damage does not spread to other keys.
     mesh.update("b", PRICE, Operation("set", (4,)))
     mesh.drain()
     assert [4, 4] == mesh.values(PRICE)

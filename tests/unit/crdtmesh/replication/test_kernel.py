@@ -1,4 +1,4 @@
-"""Only parts that have something to do are called before a group is closed."""
+"""Only components with pending work are called before a commit group is closed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Yjs documents beyond the limit of other entries: pieces under one key."""
+"""Yjs documents may exceed the size limit of other entries, because they are stored in pieces under one key."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PICTURE_BYTES = 900 * 1024
 
 
 def picture(client: int, size_bytes: int = PICTURE_BYTES) -> Operation:
-    """An editor puts a picture into a document."""
+    """Returns the update with which an editor inserts a picture."""
     content = pack_number(size_bytes) + bytes(size_bytes)
     block = Block(0, 1, BINARY, None, None, b"\x01\x01a", None, content)
     return Operation("merge", (pack(Update({client: [block]}, {})),))

@@ -1,4 +1,4 @@
-"""What "acknowledged" may mean, and how many make a majority."""
+"""Consistency levels and the size of a majority."""
 
 from __future__ import annotations
 

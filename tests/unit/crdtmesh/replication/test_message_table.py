@@ -1,4 +1,4 @@
-"""One row for each kind of message: how it is read, and who takes it."""
+"""The message table has one row per kind of message, with its decoder and its handler."""
 
 from __future__ import annotations
 

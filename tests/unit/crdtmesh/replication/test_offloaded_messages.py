@@ -1,4 +1,4 @@
-"""Long messages of peers: read and joined apart, they do what they would do in their turn, and hold up nobody."""
+"""Large messages from peers are decoded and joined in a thread, with the same result and without blocking others."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 
 def come(mesh: Mesh) -> list[OffloadedMessage]:
-    """The long messages that came to b, and are to be read."""
+    """Returns the large messages that b has offloaded for decoding."""
     mesh["b"].flush()
     came = [event for event in mesh["b"].of(OffloadedWork) if isinstance(event, OffloadedMessage)]
     mesh["b"].events.clear()
@@ -31,7 +31,7 @@ def come(mesh: Mesh) -> list[OffloadedMessage]:
 
 
 def work_out(mesh: Mesh, name: str) -> None:
-    """Does what a node has given out, and has it take what came of it."""
+    """Runs a node's offloaded work, and returns the results to the node."""
     jobs = [event for event in mesh[name].of(OffloadedWork) if not isinstance(event, OffloadedMessage)]
     mesh[name].events.clear()
     for job in jobs:
@@ -40,13 +40,13 @@ def work_out(mesh: Mesh, name: str) -> None:
 
 
 def give_back(mesh: Mesh, message: OffloadedMessage) -> None:
-    """Does what a long message was given out for."""
+    """Runs the offloaded work of a large message, and returns the result to b."""
     message.work()
     mesh["b"].replica.worked(message, now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
 
 
 def read(mesh: Mesh, *messages: OffloadedMessage) -> None:
-    """Reads and joins long messages, as often as they are given out."""
+    """Decodes and joins large messages until b offloads no more of them."""
     given = [*messages]
     while given:
         give_back(mesh, given.pop(0))
@@ -66,7 +66,7 @@ def test_other_messages_of_a_peer_are_handled_while_a_large_message_is_decoded()
     mesh.drain()
 
     assert ("milk",) == mesh.value("b", LIST)
-    assert mesh.value("b", DOCUMENT) is None  # a change of it waits for what it changes
+    assert mesh.value("b", DOCUMENT) is None  # a later change of the same entry waits for it
     read(mesh, message)
     assert {"l": ("first", *range(1, 6_000))} == mesh.value("b", DOCUMENT)
     assert mesh.agree()
@@ -152,7 +152,7 @@ def test_shard_is_repaired_although_large_messages_arrive_continuously() -> None
         mesh.drain()
         work_out(mesh, "a")
         mesh.drain()
-        for _ in range(5):  # as much as is to be done for a push and a repair
+        for _ in range(5):  # enough rounds for a push and a repair
             given += come(mesh)
             if given:
                 give_back(mesh, given.pop(0))
@@ -299,7 +299,7 @@ def test_large_message_is_joined_with_the_current_state_of_its_entry() -> None:
     mesh.drain()
     [message] = come(mesh)
     give_back(mesh, message)
-    assert [message] == come(mesh)  # it is to be joined
+    assert [message] == come(mesh)  # it is offloaded again for the join
     message.work()
     mesh.update("b", LIST, add("bread"), remove("milk"))
     mesh["b"].replica.worked(message, now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)

@@ -1,4 +1,4 @@
-"""Long updates: worked out apart, they do what they would do in their turn, and hold up nobody."""
+"""Large updates are computed in a thread, with the same result and without blocking others."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 
 def begun(mesh: Mesh, update: Update) -> Update:
-    """A long update that was worked out."""
+    """Returns a large update whose offloaded work is done."""
     long = mesh["a"].replica.begin_long(update, wall_ms=mesh.wall_ms)
     assert long is not None
     long.work()
@@ -33,7 +33,7 @@ def begun(mesh: Mesh, update: Update) -> Update:
 
 
 def typed(count: int) -> list[bytes]:
-    """What an editor of a Yjs document sends for so many characters."""
+    """Returns the updates that a Yjs editor sends while typing `count` characters."""
     document: Doc[Any] = Doc(client_id=7)
     updates: list[bytes] = []
     document.observe(lambda event: updates.append(event.update))
@@ -71,7 +71,7 @@ def test_offloaded_update_produces_the_same_event(update: Update, monkeypatch: p
     usual["a"].replica.apply(update, wall_ms=usual.wall_ms)
     worked_out = begun(apart, update)
     with monkeypatch.context() as patch:
-        patch.setattr(Shard, "update", None)  # nothing is worked out again
+        patch.setattr(Shard, "update", None)  # nothing is recomputed
         patch.setattr(Shard, "update_all", None)
         result = apart["a"].replica.apply(worked_out, ticket="done", wall_ms=apart.wall_ms)
 
@@ -106,7 +106,7 @@ def test_large_result_of_a_turn_is_computed_on_its_snapshot(peer_came: str, monk
             mesh.settle()
         with monkeypatch.context() as patch:
             if mesh is apart and peer_came != "meanwhile":
-                patch.setattr(Shard, "update", None)  # nothing is worked out again
+                patch.setattr(Shard, "update", None)  # nothing is recomputed
             mesh["a"].replica.apply(worked_out, wall_ms=mesh.wall_ms)
         shown.append(view.value())
         view.close()
@@ -127,7 +127,7 @@ def test_small_operation_is_offloaded_if_it_removes_much() -> None:
     def takes_long(key: EntryKey, name: str, *arguments: Any) -> bool:
         return mesh["a"].replica.takes_long([(key, [Operation(name, arguments)])])
 
-    assert takes_long(DOCUMENT, "set", ["by"], "me")  # the first one has to find its way
+    assert takes_long(DOCUMENT, "set", ["by"], "me")  # the first update has to look up its path
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "you")))
     short = (
         takes_long(DOCUMENT, "set", ["by"], "me"),
@@ -189,7 +189,7 @@ def test_rejected_large_update_reports_why_and_changes_nothing() -> None:
 
 def test_abandoned_large_updates_do_not_use_up_the_system_limit() -> None:
     replica = Mesh("a")["a"].replica
-    replica._updates._untouched_max = 8  # in place of UNTOUCHED_MAX
+    replica._updates._untouched_max = 8  # replaces UNTOUCHED_MAX
     for number in range(9):
         assert replica.begin_long(Update(LIST._replace(system=f"typo {number}"), ELEMENTS[:1]), wall_ms=1) is not None
 

@@ -1,4 +1,4 @@
-"""What one replica promises its callers and its disk."""
+"""The guarantees of a single replica to its callers and its disk."""
 
 from __future__ import annotations
 
@@ -411,14 +411,14 @@ def test_checkpoint_truncates_the_log_and_loses_nothing() -> None:
         mesh.update("b", STOCK, increment())
         mesh.drain()
     mesh.settle()
-    mesh.advance(0.1)  # what nobody waited for is written
+    mesh.advance(0.1)  # flush the deferred writes
     mesh.drain()
     assert len(mesh["a"].disk.log) < 30
     before = mesh.digests("a")
     for name in "ab":
         mesh.restart(name)
         assert before == mesh.digests(name)
-    # A peer without anything is brought up from what was loaded: contexts and index came back too.
+    # An empty peer can be repaired from the loaded state, which shows that the contexts and the index were restored.
     mesh.nodes["c"] = Mesh("c", seed=9, options=options)["c"]
     mesh.connect("a", "c")
     mesh.connect("a", "b")

@@ -1,4 +1,4 @@
-"""Watches of a replica driven by hand, and readers that check each event against what they were shown before."""
+"""Test helpers that drive a replica's watches, and readers that check each event against their previous state."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ALL = Selection(system="shop")
 
 @dataclass
 class Reader:
-    """What somebody who reads a watch knows; a step that does not follow from what was shown is an error."""
+    """A reader's view of a watch. An event that is inconsistent with that view fails the test."""
 
     shown: dict[EntryKey, PlainValue] = field(default_factory=dict)
     token: str = ""
@@ -56,7 +56,7 @@ class Reader:
             assert event.had == (key in self.shown)
             before = self.shown.get(key)
             after = self._changed(event, before)
-            # A Yjs document may get updates that show nothing: some wait for others, some are merged.
+            # A Yjs document may get updates with no visible effect, because they are pending or were only merged.
             assert before != after or isinstance(event.difference, DocumentDifference)
             self.shown[key] = after
 
@@ -85,7 +85,7 @@ class Reader:
 
 
 class Desk:
-    """A watched replica. Nothing happens by itself: `turn` is the engine's loop iteration, `sync` the disk's."""
+    """A watched replica that the test drives. `turn` runs one loop iteration, and `sync` completes the disk writes."""
 
     def __init__(self, *, mesh: Mesh | None = None, options: WatchOptions | None = None, run: str = "run1") -> None:
         self.mesh = mesh or Mesh("a")
@@ -110,7 +110,7 @@ class Desk:
         self._take_events()
 
     def sync(self) -> None:
-        """Turns, and puts all on disk, until nothing moves at this time."""
+        """Runs loop iterations and disk syncs until nothing more is due at the current time."""
         for _ in range(1_000):
             self.turn()
             self.node.sync(now_ns=self.mesh.now_ns)
@@ -131,7 +131,7 @@ class Desk:
             self.watches.advance(watch)
 
     def read_all(self, watch: Watch, reader: Reader) -> None:
-        """The reader takes all that comes, at this time."""
+        """The reader takes all batches that are due at the current time."""
         self.sync()
         while watch.queue:
             self.read(watch, reader)

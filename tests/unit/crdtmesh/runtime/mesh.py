@@ -1,8 +1,8 @@
-"""Nodes for the tests: the production `Replica` and `Runtime`, driven by hand, and hosts that run real turns.
+"""Test nodes made of the production `Replica` and `Runtime`, which the test drives, and hosts that run turns.
 
-`Node.flush` runs one loop iteration of the engine. Time stands until `advance`; the disk syncs at each flush unless
-`is_disk_held`. Nodes that are `link`ed exchange their messages in `deliver`. A `Host` keeps copies of states as an SDK
-does: updates and turns of one actor in order, its own operations applied to its copy.
+`Node.flush` runs the engine's loop until it is idle. Time only moves with `advance`, and the disk syncs at each flush
+unless `is_disk_held` is set. Nodes that are `link`ed exchange their messages in `deliver`. A `Host` keeps copies of
+states like an SDK: it handles each actor's updates and turns in order, and applies its own operations to its copy.
 """
 
 import json
@@ -75,7 +75,7 @@ SHOP = (definition(STOCK, "PNCounter"), definition(LIST, "ORSet"), definition(EC
 
 @dataclass
 class Reply:
-    """A call that went well."""
+    """The reply to a successful call."""
 
     type_url: str
     payload: bytes
@@ -137,7 +137,7 @@ class Node:
         return Host(self, host)
 
     def lose(self, host: "Host") -> None:
-        """The host's stream ends; what was sent to it and not read is gone."""
+        """Ends the host's stream. Messages that it has not read are lost."""
         self.turns.pop(host.id, None)
         self.runtime.at(self.now_ns, self.wall_ms).host_lost(host.id)
         self.flush()
@@ -152,7 +152,7 @@ class Node:
         caller: CallerId = CALLER,
         extra: CallExtra | None = None,
     ) -> int:
-        """One call; gives its id."""
+        """Makes a call and returns its id."""
         self.calls += 1
         call = Call(self.calls, actor, action, TYPE_URL, payload, timeout_ms, extra)
         self.runtime.at(self.now_ns, self.wall_ms).invoke(caller, [call])
@@ -160,14 +160,14 @@ class Node:
         return self.calls
 
     def cancel(self, call: int) -> None:
-        """The caller no longer waits."""
+        """Cancels a call."""
         self.runtime.at(self.now_ns, self.wall_ms).cancel(CALLER, [call])
         self.flush()
 
     def update(
         self, key: EntryKey, name: str, *arguments: Any, level: Level | None = None, ttl_ms: int | None = None
     ) -> int:
-        """`State.Update`; gives its id."""
+        """Calls `State.Update` and returns the call's id."""
         self.calls += 1
         update = Update(key, [Operation(name, arguments)], level=level, ttl_ms=ttl_ms)
         self.runtime.at(self.now_ns, self.wall_ms).update(CALLER, self.calls, update)
@@ -175,7 +175,7 @@ class Node:
         return self.calls
 
     def update_all(self, updates: list[tuple[EntryKey, list[Operation]]]) -> int:
-        """`State.Update` of several entries; gives its id."""
+        """Calls `State.Update` on several entries and returns the call's id."""
         self.calls += 1
         (key, operations), *others = updates
         update = Update(key, operations, others)
@@ -220,38 +220,38 @@ class Node:
     # --- the disk
 
     def sync(self) -> None:
-        """The disk finishes what it was given."""
+        """Completes all pending disk writes."""
         for seq in self.unsynced:
             self.replica.persisted(seq, now_ns=self.now_ns)
         self.unsynced.clear()
         self.flush()
 
     def break_disk(self) -> None:
-        """The disk fails under what it was given."""
+        """Fails the pending disk writes."""
         self.replica.persist_failed(self.unsynced[0], "no space left")
         self.unsynced.clear()
         self.flush()
 
-    # --- what came out
+    # --- results
 
     def outcome(self, call: int, caller: CallerId = CALLER) -> Reply | CallFailure | None:
-        """What the caller was told; None while it waits."""
+        """Returns a call's outcome, or None while it is pending."""
         told = self.outcomes.get((caller, call), [])
         assert len(told) <= 1, f"call {call} has {len(told)} outcomes: {told}"
         return told[0] if told else None
 
     def failure(self, call: int) -> CallFailure:
-        """How a call failed."""
+        """Returns the failure of a call that must have failed."""
         outcome = self.outcome(call)
         assert isinstance(outcome, CallFailure), f"call {call}: {outcome}"
         return outcome
 
     def reply(self, call: int) -> Reply:
-        """The reply to a call that went well."""
+        """Returns the reply to a call that must have succeeded."""
         return self.reply_to(CALLER, call)
 
     def reply_to(self, caller: CallerId, call: int) -> Reply:
-        """The same, for a caller of its own."""
+        """Returns the reply to a successful call of the given caller."""
         outcome = self.outcome(call, caller)
         assert isinstance(outcome, Reply), f"call {call}: {outcome}"
         return outcome
@@ -262,7 +262,7 @@ class Node:
         return None if entry is None else entry.value()
 
     def history(self, key: EntryKey) -> Lineage:
-        """The history of an opaque state or a linearizable register on this node."""
+        """Returns the lineage of an opaque state or a linearizable register on this node."""
         entry = self.replica.written(key)
         return NO_LINEAGE if entry is None else lineage_in(entry.store)
 
@@ -314,13 +314,13 @@ class Node:
 
 @dataclass
 class Host:
-    """A host of a node, with a copy of each actor's state that it was sent.
+    """A fake host, with a copy of each actor state that it was sent.
 
     Attributes:
-        copies: plain values: an integer, or a set.
-        queue: states and turns that were read and not worked off.
-        updates: all state updates that it got.
-        released, cancelled: what it was told.
+        copies: the states as plain values, each an integer or a set.
+        queue: states and turns that were read but not processed yet.
+        updates: all state updates that it received.
+        released, cancelled: the releases and cancellations that it received.
     """
 
     node: Node
@@ -332,7 +332,7 @@ class Host:
     cancelled: list[int] = field(default_factory=list)
 
     def take(self) -> list[SeenTurn]:
-        """Reads what was sent, and gives the turns in it; they wait in `queue` until `run`."""
+        """Reads the node's messages and returns the new turns, which wait in `queue` until `run`."""
         new: list[SeenTurn] = []
         for columns in self.node.turns.pop(self.id, []):
             self.released.extend(columns.released)
@@ -348,7 +348,7 @@ class Host:
         return new
 
     def run(self, count: int | None = None) -> None:
-        """Works off the next `count` turns, or all, and answers them in one batch."""
+        """Runs the next `count` turns, or all turns, and answers them in one batch."""
         self.take()
         answers: list[tuple[int, str, bytes, Any]] = []
         failures: list[tuple[int, str, int]] = []
@@ -382,12 +382,12 @@ class Host:
             self.copies[update.actor] -= set(update.removed)
 
     def _see(self, actor: ActorAddress) -> bytes:
-        """What the handler sees, as the reply's payload."""
+        """Encodes the state that the handler sees as the reply's payload."""
         value = self.copies.get(actor)
         return json.dumps(sorted(value) if isinstance(value, set) else value).encode()
 
     def _handle(self, turn: SeenTurn) -> tuple[Operation, ...]:
-        """The turn's operations, applied to the copy."""
+        """Applies the turn's operations to the copy, and returns them."""
         text = turn.payload.decode()
         if turn.action == "increment":
             self.copies[turn.actor] += int(text or 1)
@@ -405,7 +405,7 @@ class Host:
 
 
 def link(a: Node, b: Node) -> None:
-    """The two have a link, and know what the other offers."""
+    """Links two nodes, and tells each which actors the other hosts."""
     for node, other in ((a, b), (b, a)):
         node.replica.peer_up(other.name, now_ns=node.now_ns)
         node.runtime.peer_up(other.name)
@@ -430,7 +430,7 @@ def run(ms: int, a: Node, b: Node) -> None:
 
 
 def unlink(a: Node, b: Node) -> None:
-    """The link is down; messages in flight are lost."""
+    """Takes the link down. Messages in flight are lost."""
     for node, other in ((a, b), (b, a)):
         node.pushes.clear()
         node.calls_to_peers.clear()

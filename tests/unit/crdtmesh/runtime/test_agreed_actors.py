@@ -1,6 +1,6 @@
-"""Opaque actors of which two activations go on at once: the voters let one of them count, and both callers hear it.
+"""Opaque actors with two concurrent activations: only one takes effect, and both callers get the true outcome.
 
-The module is long because each case is a history of the one `Cluster`, whose messages are held and cut by hand.
+The module is long because all cases are histories of the same `Cluster`, whose messages the test delays or drops.
 """
 
 from dataclasses import replace
@@ -28,7 +28,7 @@ DEFINITION = definition(TILL, is_stateful=True, state_type="shop.Till")
 
 
 class Cluster:
-    """Three voters, each of which takes itself for the owner of the till; what is written is a text of calls."""
+    """Three voters that each believe that they own the till. Its state is a string with one letter per call."""
 
     def __init__(self, actor: ActorDefinition = DEFINITION) -> None:
         self.nodes = {name: Node(name) for name in "abc"}
@@ -55,7 +55,7 @@ class Cluster:
             self.nodes[other].replica.peer_down(one, now_ns=self.nodes[other].now_ns)
 
     def hold(self, *ways: str) -> None:
-        """Keeps what one node sends to another on its way: "ba" is from b to a."""
+        """Holds back the messages in these directions. "ba" means from b to a."""
         self.late.update((way, []) for way in ways)
 
     def release(self, way: str) -> None:
@@ -86,7 +86,7 @@ class Cluster:
                     is_moving = True
 
     def leave_to(self, owner: str) -> None:
-        """Has one node alone offer the till, and the others know that."""
+        """Makes one node the only host of the till, and tells the other nodes."""
         for name, node in self.nodes.items():
             node.runtime.keep_calls(are_kept=True, is_work_kept=True)
             if name != owner:
@@ -119,7 +119,7 @@ class Cluster:
 
 
 def answer(host: Host, text: str, did: Any = None) -> None:
-    """Answers the turns that are there; the handler adds a text to the state that it was sent."""
+    """Answers the pending turns by appending a text to the state that the host was sent."""
     for turn in host.take():
         state = host.updates[-1].opaque
         assert state is not None
@@ -142,7 +142,7 @@ def test_write_of_an_activation_preempted_during_a_partition_is_not_applied() ->
 
 
 def look(mesh: Cluster, name: str) -> int:
-    """What a read at a majority does when nobody confirms the value that it has found."""
+    """Makes the empty update that a quorum read issues if the value that it found is unconfirmed."""
     node = mesh.nodes[name]
     node.calls += 1
     node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, node.calls, Update(TILL_KEY, ()))
@@ -224,7 +224,7 @@ def test_in_doubt_write_that_the_next_activation_adopts_takes_effect() -> None:
     mesh = Cluster()
     mesh.add("a", "1")
     mesh.cut("ab")
-    mesh.nodes["c"].is_disk_held = True  # it has the write, and can't say so yet
+    mesh.nodes["c"].is_disk_held = True  # c has the write but cannot confirm it yet
     refused = mesh.add("a", "x")
     following = mesh.call("b")
     mesh.join("ab")
@@ -260,7 +260,7 @@ def test_in_doubt_write_is_not_resolved_by_an_earlier_value_of_its_own_activatio
     mesh.add("a", "1")
     mesh.hold("ba", "ca")
     mesh.add("a", "x", timeout_ms=100)
-    mesh.advance(100)  # c is asked whether "1x" counts, and its answer is on its way
+    mesh.advance(100)  # c is asked to confirm "1x", and its response is in flight
     mesh.release("ba")
     mesh.cut("bc")
     mesh.call("b")  # a promises the ballot of b
@@ -314,7 +314,7 @@ def test_late_result_of_a_leaving_host_takes_effect_after_its_activation_was_pre
     call = mesh.call("a")
     mesh.advance(10)
     mesh.nodes["a"].runtime.host_leaving(mesh.hosts["a"].id)
-    mesh.advance(3_000)  # the word of the majority is too old by now
+    mesh.advance(3_000)  # the majority confirmation has expired by now
     answer(mesh.hosts["a"], "3")
     mesh.advance(10)
     assert b"123" == mesh.nodes["a"].reply(call).payload
@@ -357,7 +357,8 @@ def test_retry_at_a_preempted_activation_reports_that_the_operation_was_applied(
     mesh.call("b")
     mesh.hold("ba")
     again = mesh.call("b", operation="order-7")
-    answer(mesh.hosts["b"], "", ())  # b writes what it found under its ballot, which reaches nobody in time
+    # B rewrites the adopted value under its ballot, but the write reaches no voter in time.
+    answer(mesh.hosts["b"], "", ())
     mesh.add("c", "2")
     mesh.release("ba")
     mesh.join("bc")
@@ -473,7 +474,7 @@ def test_single_node_stores_no_promises() -> None:
 
 
 def set_both(mesh: Cluster, name: str, text: str) -> int:
-    """`State.Update` of the till and of a set beside it, as one event."""
+    """Calls `State.Update` on the till and on a set, as one event."""
     state = opaque.to_plain(OpaqueState("t", text.encode()))
     both = [(TILL_KEY, [Operation("set", (state,))]), (LOG_KEY, [Operation("add", (text,))])]
     update = mesh.nodes[name].update_all(both)
@@ -511,7 +512,7 @@ def written(text: str) -> Operation:
 
 
 def tills(mesh: Cluster) -> set[tuple[str, ...]]:
-    """What the nodes show of the two states."""
+    """Returns the distinct pairs of states that the nodes have."""
     return {
         tuple("" if entry is None else opaque.from_plain(current(entry)[0]).data.decode() for entry in entries)
         for entries in ([node.replica.read(key) for key in TILLS] for node in mesh.nodes.values())
@@ -556,7 +557,7 @@ def test_removal_in_an_update_of_several_opaque_states_is_a_write_too() -> None:
     mesh = with_tills()
     mesh.cut("ab", "ac")
     mesh.nodes["a"].update_all([(TILLS[0], [written("late")])])
-    mesh.nodes["a"].runtime.caller_lost(CALLER)  # else it is done again
+    mesh.nodes["a"].runtime.caller_lost(CALLER)  # otherwise it would be retried
     both = mesh.nodes["b"].update_all([(TILLS[0], [Operation("clear")]), (TILLS[1], [written("2")])])
     mesh.deliver()
     mesh.advance(100)

@@ -1,4 +1,4 @@
-"""Updates and calls that lack rights of a bounded counter which their node is about to take back wait for them."""
+"""Updates and calls wait for bounded counter rights that their node is about to reclaim."""
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress

@@ -1,4 +1,4 @@
-"""Calls and their one outcome: every error, deadlines, bounds, lost hosts and callers, draining."""
+"""Each call has exactly one outcome, under errors, deadlines, limits, lost hosts and callers, and draining."""
 
 from typing import Any
 
@@ -86,7 +86,7 @@ def test_read_action_that_the_actor_declares_itself_goes_to_its_host() -> None:
     host = node.connect(definition(STOCK, "PNCounter", actions=frozenset({"GetState", "get"})))
     node.call(STOCK, "get")
     assert ["get"] == [turn.action for turn in host.take()]
-    # One of the five declared means that the node answers none of them.
+    # If an actor declares any of the five read actions, the node answers none of them itself.
     assert ErrorCode.UNKNOWN_ACTION == node.failure(node.call(STOCK, "getState")).code
 
 
@@ -271,7 +271,7 @@ def test_cancelled_call_gets_no_reply() -> None:
     host.run_all()
     assert [None, None] == [node.outcome(call) for call in (sent, waiting)]
     assert [turn.number] == host.cancelled
-    # The one that had reached the host had its effect, the other one did not.
+    # Only the call that had reached the host took effect.
     assert 1 == node.value(STOCK_KEY)
 
 
@@ -397,7 +397,7 @@ def test_hung_turn_is_abandoned_a_fixed_time_after_its_deadline() -> None:
     again = node.call(STOCK, "increment")
     host.run_all()
     assert node.reply(again)
-    # What the first turn did in the end is nobody's any more.
+    # The late result of the first turn is discarded.
     host.answer([(turn.number, TYPE_URL, b"", (Operation("increment", (5,)),))], [])
     assert 1 == node.value(STOCK_KEY)
 

@@ -1,4 +1,4 @@
-"""Which declarations are taken, and what is said about the others."""
+"""Which actor definitions are accepted, and the messages for rejected definitions."""
 
 from typing import Any
 

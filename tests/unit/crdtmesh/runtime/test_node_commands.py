@@ -1,4 +1,4 @@
-"""What nodes ask of each other beside calls: stopping an actor, and passing a channel's messages on."""
+"""Requests between nodes other than calls: stopping an actor, and forwarding a topic's messages."""
 
 from typing import Any
 
@@ -128,11 +128,11 @@ def test_client_can_not_give_a_command_by_calling_its_name(command: str) -> None
     assert 1 == node.runtime.active
 
 
-# --- channels
+# --- topics
 
 
 def publish(node: Node, host: Host, payload: bytes) -> None:
-    """Has an actor broadcast."""
+    """Makes an actor broadcast a message."""
     node.call(ECHO, "echo")
     broadcast = Workflow(broadcast=Broadcast(NEWS.name, "", TYPE_URL, payload), effects=(), route=None)
     did: Any = TurnEffects(workflow=broadcast)

@@ -1,4 +1,4 @@
-"""Actors whose state nobody here can read: one place for each, and what happens when there were two."""
+"""Opaque actors: each runs on one node, and conflicts are resolved if it ran on two."""
 
 from dataclasses import replace
 from typing import Any
@@ -18,7 +18,7 @@ from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, TYPE_URL, Host, Node,
 TILL = ActorAddress(SYSTEM, "till")
 TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
 DEFINITION = definition(TILL, is_stateful=True, state_type="shop.Till")
-# Both sides of a partition run it, and write.
+# At level `local`, both sides of a partition can run the actor and write.
 CARELESS = definition(TILL, is_stateful=True, write_level=LOCAL)
 
 
@@ -27,20 +27,20 @@ def state(number: int) -> OpaqueState:
 
 
 def answer(host: Host, did: Any = ()) -> None:
-    """Takes the one turn that is there, and answers it."""
+    """Answers the only pending turn."""
     (turn,) = host.take()
     host.answer([(turn.number, TYPE_URL, b"done", did)], [])
 
 
 def alone() -> Node:
-    """A node that counts, and nobody else does."""
+    """Returns a node that is the only voter."""
     node = Node()
     node.enlist("a")
     return node
 
 
 def voters(a: Node, b: Node) -> None:
-    """Both count, are linked and agreed."""
+    """Makes both nodes linked, converged voters."""
     a.enlist("a", "b")
     a.meet(b)
     link(a, b)
@@ -216,7 +216,7 @@ def test_activation_moves_when_a_better_owner_appears() -> None:
     owner, other, host, second = pair(CARELESS)
     unlink(owner, other)
     late = other.runtime.offers()
-    # The node that lost sees itself alone for a while, and runs the actor.
+    # The node that is not the owner believes that it is alone for a while, and runs the actor.
     other.runtime.remote_offers_changed({})
     other.call(TILL, "echo")
     answer(second, TurnEffects(state=state(1)))
@@ -266,7 +266,7 @@ def test_actor_that_prefers_availability_is_served_by_another_node() -> None:
 
 
 def conflict(*actions: str) -> tuple[Node, Host]:
-    """A node whose till was written at two places while both were alone: 2 is the later value, 1 lost."""
+    """Returns a node whose till was written on both sides of a partition. The later value 2 won, and 1 lost."""
     a, b = Node("a"), Node("b")
     actor = definition(TILL, is_stateful=True, actions=frozenset({"echo", *actions}), write_level=LOCAL)
     for number, node in enumerate((a, b), 1):
@@ -352,7 +352,7 @@ def test_undecodable_result_is_refused_with_its_own_error_message() -> None:
 
 
 def write_unseen(node: Node, number: int) -> None:
-    """Writes the till's state as another activation would, and nobody hears of it by itself."""
+    """Writes the till's state as another activation would, and drops the push."""
     node.replica.update(TILL_KEY, [Operation("set", (list(state(number)),))], ticket=None, wall_ms=node.wall_ms)
     node.flush()
     node.pushes.clear()

@@ -1,4 +1,4 @@
-"""Calls with an operation id: what was done under it is not done again, so a retry of `unknown` is safe."""
+"""A call with an operation id takes effect at most once, so a retry after `unknown` is safe."""
 
 import pytest
 
@@ -193,7 +193,7 @@ def test_an_id_is_not_passed_on_to_effects_messages_and_routes() -> None:
 
 
 def _metadata(node: Node) -> list[dict[str, str]]:
-    """Of the turns that are to be handed out, which are taken."""
+    """Takes the turns that are waiting for a host, and returns their metadata."""
     ((columns,),) = node.turns.values()
     node.turns.clear()
     return [dict(extra.metadata) for _, extra in columns.extras]

@@ -1,4 +1,4 @@
-"""What a refusal tells programs passes through nodes as a part of its words, and comes apart at the edge."""
+"""A refusal's machine-readable reason travels between nodes inside its message, and is split off at the edge."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Names:
-    """What a client has bound on its stream."""
+    """The handles that a client has bound on its stream."""
 
     def __init__(self) -> None:
         self.actors: dict[int, tuple[str, str]] = {}

@@ -1,4 +1,4 @@
-"""A node's endpoint in small: a real gRPC server on a Unix socket, whose streams a test reads and writes by hand."""
+"""A minimal fake node: a real gRPC server on a Unix socket, whose streams the test reads and writes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 
 
 class Stream:
-    """The node's side of one open stream: what came, in order, and a way to answer.
+    """The node's side of one open stream, which records incoming messages and can send responses.
 
     Attributes:
-        lets_go: a host that wants to end is told at once that it has had its last turn.
+        lets_go: whether a host that wants to stop is told immediately that it will get no more turns.
     """
 
     def __init__(self, context: Any) -> None:
@@ -49,7 +49,7 @@ class Stream:
         self.received.put_nowait(None)
 
     async def next(self) -> Any:
-        """The next message of the other side; None when it has ended its half."""
+        """Returns the peer's next message, or None if it has half-closed the stream."""
         async with asyncio.timeout(5):
             return await self.received.get()
 
@@ -61,7 +61,7 @@ class Stream:
 
 
 class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
-    """What a host or a client connects to."""
+    """The fake node that a host or a client connects to."""
 
     def __init__(self, path: Path) -> None:
         self.address = f"unix:{path}"
@@ -137,7 +137,7 @@ class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
         return protocol_pb2.RequestStatus(status=protocol_pb2.OK, message="Accepted")
 
     async def accept_host(self) -> tuple[Stream, Any]:
-        """Waits for a host and takes its actors; gives its stream and its registration."""
+        """Accepts a host's registration, and returns its stream and the registration."""
         stream = await self.stream()
         first = await stream.next()
         await stream.send(pb.TurnBatch(registered=protocol_pb2.RegistrationResponse(status=self._status())))
@@ -146,7 +146,7 @@ class Node(actors_pb2_grpc.ActorHostServicer, actors_pb2_grpc.ActorsServicer):
 
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
-    # A short path of our own: a socket's path may have 107 bytes, and pytest's folders come close.
+    # Use a short path, because a socket path is limited to 107 bytes and pytest's folders come close to that.
     with tempfile.TemporaryDirectory(prefix="sdk") as folder:
         served = Node(Path(folder) / "n.sock")
         await served.start()

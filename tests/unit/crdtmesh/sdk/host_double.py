@@ -48,7 +48,7 @@ JSON = 1
 
 
 class Panic(BaseException):
-    """As extension modules raise it."""
+    """A BaseException like those that extension modules raise."""
 
 
 class Mute(Exception):
@@ -166,7 +166,7 @@ class HostDouble:
         self._answers: dict[int, Any] = {}
 
     async def send(self, *calls: tuple[str, str, Any], timeout_ms: int = 0, **fields: Any) -> list[int]:
-        """Sends one batch of turns (actor, action, argument or ... for none); gives their ids."""
+        """Sends one batch of turns, each as (actor, action, argument or ... for none), and returns their ids."""
         ids = list(range(self._next + 1, self._next + 1 + len(calls)))
         self._next += len(calls)
         await self.stream.send(
@@ -224,7 +224,7 @@ async def running(node: Node) -> AsyncIterator[HostDouble]:
 
 
 async def bind(stream: Stream) -> None:
-    """Names the handles, and gives the two actors with a state theirs, as a node does before their first turn."""
+    """Binds the handles and sends the two stateful actors their states, as a node does before their first turn."""
     bindings = [
         pb.Binding(handle=handle, actor=actor_pb2.ActorId(system="shops", name=name)) for name, handle in ACTORS.items()
     ]

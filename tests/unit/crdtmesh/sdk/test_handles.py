@@ -1,4 +1,4 @@
-"""Handles of replicated states do to real data types what their methods say; their types are what mypy is told here."""
+"""State handles apply the documented operations to real data types, and have the types that mypy checks here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ R = TypeVar("R")
 
 
 class Node:
-    """Keeps entries of real data types, and what was asked."""
+    """A fake node that holds entries of real data types and records its requests."""
 
     def __init__(self) -> None:
         self.table = ReplicaTable()

@@ -1,4 +1,4 @@
-"""What is written once serves who awaits and who doesn't."""
+"""One method definition serves both the async and the synchronous API."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ ADD = Operation("add", ("milk",))
 
 
 class Node:
-    """Answers calls with the tokens it is given, when it is told to."""
+    """A fake node that replies with the given tokens when the test releases each call."""
 
     def __init__(self, *tokens: str) -> None:
         self._tokens = list(tokens)

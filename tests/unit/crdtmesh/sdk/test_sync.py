@@ -1,4 +1,4 @@
-"""The client for scripts does from any thread what the asyncio client does in its loop."""
+"""The synchronous client works from any thread, and behaves like the asyncio client."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ for tried in (client, Client(sys.argv[1], timeout=60)):
     process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe)
     async with asyncio.timeout(30):
         output, errors = await process.communicate()
-    # gRPC would say there that it can't prepare for the fork, and then crash some of the processes.
+    # Otherwise gRPC would print a warning about the fork, and crash some of the processes.
     assert (0, b"") == (process.returncode, errors)
     assert 2 == output.count(b"this process was forked")
     assert ["mary"] == [request.actors[0].name for request in node.unary]

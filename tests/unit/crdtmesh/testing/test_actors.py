@@ -1,4 +1,4 @@
-"""Actors run in a test as they do at a node, and call each other."""
+"""The test kit runs actors as a node would, including calls between them."""
 
 from __future__ import annotations
 

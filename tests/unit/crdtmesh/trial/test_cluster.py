@@ -1,4 +1,4 @@
-"""The nodes of a trial, as its page shows them."""
+"""The nodes of a trial cluster, as its web UI shows them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def test_a_node_that_somebody_else_has_killed_is_down_and_keeps_no_trial_f
 
 
 class SleepingNode(TrialNode):
-    """Says that it is ready, and does nothing."""
+    """A fake node process that reports ready and then does nothing."""
 
     def _command(self) -> list[str]:
         ready = json.dumps(dict.fromkeys(("grpc", "gossip", "links", "http", "uds", "http_uds"), "127.0.0.1:1"))

@@ -1,4 +1,4 @@
-"""Edits of a text that others change meanwhile end up where they were meant, in Python and in the page."""
+"""Edits of a concurrently changed text land at the intended position, in Python and in the web UI."""
 
 import json
 import shutil

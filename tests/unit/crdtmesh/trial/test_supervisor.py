@@ -1,4 +1,4 @@
-"""Buttons of the trial cluster: what a request for none of its nodes is told."""
+"""The trial cluster's controls reject requests for unknown nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""JSON over HTTP: what a refusal says of the effect, and what one stream may ask for."""
+"""The JSON API: the outcome that an error reports, and the limits of one stream."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from crdtmesh.wire.payloads import JSON_TYPE_URL
 
 
 async def answer_damaged(*_: Any, **__: Any) -> Any:
-    """A call that was made, with an answer that is no JSON."""
+    """Returns a successful response whose payload is invalid JSON."""
     response = protocol_pb2.InvocationResponse()
     response.value.type_url, response.value.value = JSON_TYPE_URL, b"{"
     return response

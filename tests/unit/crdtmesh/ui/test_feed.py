@@ -1,4 +1,4 @@
-"""The page's stream: where it goes on."""
+"""Where the web UI's event stream resumes."""
 
 from __future__ import annotations
 

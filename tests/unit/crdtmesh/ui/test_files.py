@@ -1,4 +1,4 @@
-"""The files of the page, as browsers and what stands before them ask for them."""
+"""The web UI's static files, as browsers and proxies request them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page of a node asks the services of its own process as a client would."""
+"""A node's web UI calls the services of its own process as a client would."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, state_pb2_grpc
 
 
 class Asked(state_pb2_grpc.StateServicer):
-    """Notes the entries that it is asked for."""
+    """Records the requested keys."""
 
     def __init__(self) -> None:
         self.keys: list[str] = []

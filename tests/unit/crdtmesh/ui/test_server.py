@@ -1,4 +1,4 @@
-"""The page that a trial cluster and `crdtmesh ui` serve on loopback: for whom it is."""
+"""Access control for the web UI that a trial cluster and `crdtmesh ui` serve on loopback."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages over a connection of this machine."""
+"""Framed messages over a local connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Payloads keep their value and their type on the way, and the hand-written bytes are protobuf's."""
+"""Payloads keep their value and type on the wire, and the hand-written encoder matches protobuf."""
 
 import json
 import math
@@ -24,7 +24,7 @@ JSON_VALUES = st.recursive(
 
 
 def typed(value: Any) -> Any:
-    """A value that equals another only if all types in it are equal too."""
+    """Tags a value with its types, so that `==` also compares the types."""
     if isinstance(value, list):
         return [typed(item) for item in value]
     if isinstance(value, dict):

@@ -41,7 +41,7 @@ def nested(depth: int, *, kind: type) -> PlainValue:
 @given(PLAIN)
 def test_values_come_back_with_their_types(value: PlainValue) -> None:
     data = values_pb2.Data.FromString(values.data_from_plain(value).SerializeToString())
-    # Equal canonical bytes are the project's word for "the same value".
+    # Two values are the same if their canonical bytes are equal.
     assert canonical(value) == canonical(values.plain_from_data(data))
 
 

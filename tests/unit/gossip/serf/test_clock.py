@@ -1,4 +1,4 @@
-"""Logical clocks, and which times of others they believe."""
+"""Logical clocks, and which times from peers they accept."""
 
 import pytest
 

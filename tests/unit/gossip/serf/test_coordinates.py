@@ -1,4 +1,4 @@
-"""Network coordinates: their bytes, and that places come to fit what was measured."""
+"""Network coordinates: their encoding, and their convergence to the measured round-trip times."""
 
 import itertools
 import math

@@ -1,4 +1,4 @@
-"""Regular expressions of filters, held against the answers of Go's package `regexp`."""
+"""Regular expressions in filters give the same results as Go's `regexp` package."""
 
 import pytest
 

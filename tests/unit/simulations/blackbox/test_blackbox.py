@@ -1,4 +1,4 @@
-"""Each checker of black-box records speaks when its promise is broken, and only then."""
+"""Each black-box checker reports a violation if, and only if, its guarantee is broken."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ OK, FAILED, UNKNOWN = Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN
 
 
 class Told(Record):
-    """A record written call by call; each begins when the one before has ended, unless it says otherwise."""
+    """Builds a record of calls, which are sequential unless stated otherwise."""
 
     def __init__(self, *shown: str, **more: Any) -> None:
         super().__init__(nodes=3, finals={"t": {"n1": shown, "n2": shown}}, **more)

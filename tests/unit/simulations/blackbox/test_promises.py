@@ -1,4 +1,4 @@
-"""The list of promises: what a run checks that is not told, and what can be asked for."""
+"""The list of guarantees: which are checked by default, and which can be selected."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Each checker accepts what it should and refuses what it must: histories written by hand."""
+"""Each checker accepts valid and rejects invalid hand-written histories."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -30,7 +30,7 @@ def call(
     value: PlainValue = None,
     ttl_ms: int | None = None,
 ) -> Call:
-    """A call that took one instant; `sees` gives, for each replica id, up to which number events were applied."""
+    """Builds an instantaneous call. `sees` gives the last applied event number for each replica id."""
     event = None if dot is None else EventRun(dot[0], dot[1], dot[1] + len(operations) - 1, 0)
     visible = {(0, replica_id): ((1, last),) for replica_id, last in (sees or {}).items()}
     return Call(

@@ -1,4 +1,4 @@
-"""Each promise of the membership accepts what it should and refuses what it must: histories written by hand."""
+"""Each membership checker accepts valid and rejects invalid hand-written histories."""
 
 from gossip.outputs import MemberChange
 from simulations.checks.membership import (

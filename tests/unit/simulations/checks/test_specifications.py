@@ -1,4 +1,4 @@
-"""Every data type has a mix of operations and a meaning, and each meaning accepts and refuses what it should."""
+"""Every data type has an operation mix and a specification, which accepts valid and rejects invalid values."""
 
 import random
 from collections.abc import Mapping, Sequence
@@ -50,7 +50,7 @@ def test_meaning_of_one_writer_is_what_the_type_reads(name: str) -> None:
     for step in range(200):
         operation = MIXES[name](Drawing(rng, (*LOOKALIKES, "e0"), str(step)))
         if name == "BoundedCounter" and operation.name != "increment":
-            continue  # one without rights is refused
+            continue  # without rights, the operation is rejected
         if state.apply(operation, now_ms=step) is None:
             continue
         call = deed(A, number, (operation.name, *operation.arguments), sees={A: number - 1} if number > 1 else {})
@@ -71,7 +71,7 @@ def test_reset_of_a_running_sum_spares_what_it_has_not_seen() -> None:
 def test_reset_spares_a_sum_that_was_gone_already_when_it_was_made() -> None:
     first, reset = deed(A, 1, ("increment", 6)), deed(B, 1, ("reset",), sees={A: 1})
     again = deed(C, 1, ("reset",), sees={A: 1, B: 1})
-    # The second reset comes before the first one: it removed nothing of this replica, whose sum still stands.
+    # The second reset precedes the first, so it removed nothing from this replica, whose sum still applies.
     moved = deed(A, 2, ("decrement", 8), sees={A: 1, C: 1})
     assert problem("PNCounter", -2, first, reset, again, moved) == ""
     assert problem("PNCounter", -8, first, reset, again, moved)

@@ -1,4 +1,4 @@
-"""The checkers of the service `State` accept what they should and refuse what they must: histories written by hand."""
+"""The checkers of the `State` service accept valid and reject invalid hand-written histories."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -31,7 +31,7 @@ def call(
     value: PlainValue = None,
     ttl_ms: int | None = None,
 ) -> Call:
-    """A call that was done and took one instant."""
+    """Builds a successful, instantaneous call."""
     event = None if dot is None else EventRun(dot[0], dot[1], dot[1] + len(operations) - 1, 0)
     return Call(
         number=at,

@@ -1,4 +1,4 @@
-"""What is promised of actors that are stopped while they are called."""
+"""The guarantees for actors that are stopped while they are being called."""
 
 from dataclasses import replace
 

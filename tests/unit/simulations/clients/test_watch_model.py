@@ -1,4 +1,4 @@
-"""The model of a watch takes what follows from what was shown, and finds what does not."""
+"""The watch model accepts consistent events and detects inconsistent events."""
 
 from typing import Any
 

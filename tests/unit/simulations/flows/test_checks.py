@@ -1,4 +1,4 @@
-"""Each checker of workflows and channels speaks when its promise is broken, and only then."""
+"""Each checker of workflows and topics reports a violation if, and only if, its guarantee is broken."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The broadcasts after the heal are heard by whoever can know that it listens."""
+"""Broadcasts after the heal must reach every subscriber whose subscription can be known."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -11,7 +11,7 @@ from simulations.world.scheduler import Scheduler
 
 
 def test_an_instance_is_not_waited_for_while_the_node_is_down_that_alone_may_know_of_it() -> None:
-    # The run would give up before that node is started again, and take for lost what only its disk holds.
+    # Otherwise the run would end before that node restarts, and report data that is only on its disk as lost.
     joined = Errand(number=0, node="n2", actor=fan(0), action=Part.JOIN, invoked_ns=0, outcome=Outcome.OK)
     book = FlowHistory([joined], [Step(errand=0, actor=fan(0).name, part=Part.JOIN, node="n2", at_ns=0)])
     mesh: Any = SimpleNamespace(names=["n1", "n2"], nodes={"n1": None, "n2": None})

@@ -1,4 +1,4 @@
-"""Planted bugs fit the code that they are planted in."""
+"""Each planted bug still matches the code that it patches."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Markers of rare branches: they watch, and leave nothing behind."""
+"""Coverage markers for rare branches only observe, and are fully removed afterwards."""
 
 import pytest
 

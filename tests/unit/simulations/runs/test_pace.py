@@ -1,4 +1,4 @@
-"""How fast virtual time passes, as it is told."""
+"""Reporting the speed of virtual time."""
 
 import json
 

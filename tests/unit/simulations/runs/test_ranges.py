@@ -1,4 +1,4 @@
-"""A range of seeds: what is skipped, when it stops, what is told."""
+"""Running a range of seeds: which seeds are skipped, when the run stops, and what it reports."""
 
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
@@ -15,7 +15,7 @@ OPTIONS = RunOptions()
 
 
 class Hand:
-    """A clock that stands still until it is moved, and a runner of seeds that take a second each."""
+    """A manual clock, and a fake runner whose seeds take one second each."""
 
     def __init__(self, *failing: int) -> None:
         self.now_s = 0.0

@@ -1,4 +1,4 @@
-"""The page that the README quotes."""
+"""The generated page of simulation results that the README quotes."""
 
 import json
 from collections import Counter

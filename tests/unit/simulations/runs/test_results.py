@@ -1,4 +1,4 @@
-"""Results in a file: ranges in pieces, and on several machines."""
+"""The results file supports ranges that run in pieces or on several machines."""
 
 from collections import Counter
 from dataclasses import replace

@@ -28,7 +28,7 @@ def test_disk_of_a_node_that_crashes_while_leaving_is_lost_permanently() -> None
     name = run.cluster.join()
     assert name is not None
     run.advance(1)
-    # This one has it depart with a word, which takes a while.
+    # With this seed the node leaves gracefully, which takes a while.
     assert name == run.cluster.leave(random.Random(2))
     run.cluster.crash(name, wipe=False)
     run.advance(LEAVING_NS / SECOND_NS + 1)

@@ -1,4 +1,4 @@
-"""The hostile peer: what it sends beside what passes."""
+"""The messages that the hostile peer injects into the normal traffic."""
 
 import random
 from collections import Counter

@@ -1,4 +1,4 @@
-"""What outlives the processes of a machine: its disk, and the copies that an operator takes of it."""
+"""What survives a machine's processes: its disk and its backups."""
 
 from collections import Counter
 

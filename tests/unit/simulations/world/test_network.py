@@ -1,4 +1,4 @@
-"""Paths: cuts, chances and what arrives."""
+"""Simulated network paths: partitions, random faults and delivery."""
 
 import random
 from collections import Counter

@@ -1,4 +1,4 @@
-"""Virtual time and the streams of one seed."""
+"""Virtual time, and the random streams derived from one seed."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""TCP over simulated paths: order, cuts, resets, back-pressure."""
+"""TCP over simulated paths: ordering, partitions, resets and backpressure."""
 
 import asyncio
 import random

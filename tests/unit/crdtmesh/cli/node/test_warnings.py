@@ -1,4 +1,4 @@
-"""`crdtmesh warnings` takes what people paste: an event, a part of it, or the whole line."""
+"""`crdtmesh warnings` accepts an event name, a part of one, or a whole pasted log line."""
 
 import pytest
 from click.testing import CliRunner

@@ -1,4 +1,4 @@
-"""`certs` and `keys`, as commands."""
+"""The commands `certs` and `keys`."""
 
 import json
 import stat
@@ -190,6 +190,6 @@ def test_no_token_is_made_for_a_name_that_no_node_may_have(machine: Machine, mon
     machine.json("certs", "init", "--cluster", "home")
 
     assert "kitchen" == machine.json("invite", "kitchen")["name"]
-    # A machine that is called otherwise would be refused with a command that leaves the name out.
+    # Without `--name`, a machine with a different host name would be rejected.
     assert machine.run("invite", "kitchen").stdout.endswith(" --name kitchen\n")
     assert "NAME: expected" in machine.run("invite", "my kitchen").output

@@ -1,4 +1,4 @@
-"""What runs under a lock ends with it."""
+"""A command that runs under a lock ends when the lock does."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-# In a process of its own, which becomes the parent of orphans. It hears SIGHUP also where the tests run under `nohup`.
+# Runs in its own process, which adopts orphans. It resets SIGHUP, because the tests may run under `nohup`.
 RUN = (
     "import asyncio, signal, sys; from crdtmesh.cli.state import lock; signal.signal(signal.SIGHUP, signal.SIG_DFL); "
     "sys.exit(asyncio.run(lock._run(('sh', '-c', sys.argv[1]), 7)))"

@@ -1,4 +1,4 @@
-"""Values of the command line: what people type without quotes, and what they read."""
+"""Parsing unquoted values on the command line, and printing values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plain values: what is told apart, what is refused."""
+"""Plain values: which values are distinct, and which are rejected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""JSON documents: what operations do alone, and who wins when they are concurrent."""
+"""JSON documents: the effect of each operation, and how concurrent operations are resolved."""
 
 from __future__ import annotations
 
@@ -301,7 +301,7 @@ def test_list_that_two_replicas_replace_has_the_elements_of_both() -> None:
 
 
 def test_inserts_in_the_middle_of_a_growing_list_keep_positions_short() -> None:
-    """Beside the newest element, on either side in turn; halving the gap each time would take 280 bytes."""
+    """Inserts on alternating sides of the newest element. Halving the gap each time would need 280 bytes."""
     (doc,) = replicas(1, {"l": []})
     for size in range(2_000):
         doc.insert(["l"], size // 2, size)

@@ -137,7 +137,7 @@ def test_elements_written_in_a_row_stand_where_one_after_the_other_would(is_last
     first = between(between(None, None, tag=B), None, tag=A)
     right = None if is_last else between(first, None, tag=B)
     expected = [first]
-    while len(expected) < 300:  # past the numbers of one byte, and of two
+    while len(expected) < 300:  # beyond the range of one-byte and two-byte numbers
         expected.append(between(expected[-1], right, tag=A, bias=Bias.LEFT))
 
     assert expected == in_a_row(first, right, 300, tag=A)

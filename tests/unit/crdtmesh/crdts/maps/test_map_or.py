@@ -1,4 +1,4 @@
-"""ORMap: the anomalies of nesting, by name."""
+"""ORMap and the known anomalies of nested CRDTs."""
 
 from __future__ import annotations
 

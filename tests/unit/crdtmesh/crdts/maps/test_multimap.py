@@ -1,4 +1,4 @@
-"""ORMultiMap: who wins, by name."""
+"""How ORMultiMap resolves concurrent operations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What taking in an update of a map costs: the entries that it names, unless it removes something elsewhere."""
+"""Merging a map update visits only the entries that it names, unless it removes something elsewhere."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from crdtmesh.crdts.state import State
 
 
 class Counted:
-    """The counter, and how often it was asked to take something in."""
+    """Wraps the counter type, and counts its merges."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -40,7 +40,7 @@ class CountedMap(PNCounterMap):
 
 
 def two_with(keys: int) -> tuple[State[Any], State[Any]]:
-    """Two replicas of a map that agree on so many keys."""
+    """Returns two converged replicas of a map with this number of keys."""
     table = ReplicaTable()
     kind = CountedMap()
     a, b = (State(kind, table, replica_id=bytes([number]) * 16) for number in (1, 2))

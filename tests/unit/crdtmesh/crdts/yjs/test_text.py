@@ -1,4 +1,4 @@
-"""Texts: what operations do, who wins, when updates are merged, and life without the library."""
+"""Texts: operations, conflict resolution, merging of updates, and behaviour without the library."""
 
 from __future__ import annotations
 
@@ -172,7 +172,7 @@ def test_clear_beats_the_merged_update_that_it_has_not_seen() -> None:
 
 
 def test_open_text_forgets_an_update_that_is_removed_alone() -> None:
-    """Parts of a delta may arrive one by one, so that what replaces an update comes later."""
+    """The parts of a delta may arrive separately, so an update's replacement can arrive after its removal."""
     (text,) = replicas(1, "text")
     assert "text" == text.value
     for part in text.decompose():
@@ -232,7 +232,7 @@ def test_writer_whose_own_updates_wait_for_a_lost_one_takes_none_of_their_number
     first = b.apply(Operation("insert", (0, "1")))
     insert(b, 1, "2")
     assert first is not None
-    # Somebody who has heard of the first insertion alone, and of no text, clears all that there is.
+    # A third replica that has seen only the first insertion, and no text, clears everything.
     third = State(TEXT, a.table, replica_id=b"C" * 16)
     third.join(first)
     third.apply(Operation("clear"))

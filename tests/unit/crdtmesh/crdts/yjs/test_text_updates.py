@@ -1,4 +1,4 @@
-"""Updates of texts from outside: what is none is refused before the library sees it."""
+"""Invalid text updates from outside are rejected before they reach the library."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def numbers(*each: int) -> bytes:
 
 
 def one(block: bytes, *, client: int = 5, clock: int = 0, rest: bytes = b"\x00") -> bytes:
-    """An update of one block, and what is deleted."""
+    """Encodes an update with one block, followed by the delete set."""
     return numbers(1, 1, client, clock) + block + rest
 
 
@@ -93,7 +93,7 @@ def test_what_is_no_update_of_a_text_is_refused_and_changes_nothing(update: byte
 
 
 def test_client_whose_blocks_come_twice_is_read_once() -> None:
-    """What one of two writers had written in turn, as pycrdt 0.12 and 0.14 tell it."""
+    """The blocks of one of two alternating writers, as pycrdt 0.12 and 0.14 encode them."""
     run = "020100040104746578740161840200" + "0163"
     twice, once = bytes.fromhex(f"02{run}{run}00"), bytes.fromhex(f"01{run}00")
     assert parse(once) == parse(twice)

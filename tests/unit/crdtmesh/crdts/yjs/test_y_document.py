@@ -1,4 +1,4 @@
-"""Yjs documents: what updates make together, whatever the order, and what is refused."""
+"""Yjs documents: updates merge to the same result in any order, and invalid updates are rejected."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def typed(client: int, words: str) -> bytes:
 
 
 def reading(update: bytes) -> dict[str, Any]:
-    """What a library makes of an update."""
+    """Returns the content of a library document after it applies the update."""
     doc: Doc[Any] = Doc()
     doc.apply_update(update)
     found = {name: doc.get(name, type=kind) for name, kind in KINDS.items()}
@@ -44,7 +44,7 @@ def reading(update: bytes) -> dict[str, Any]:
 
 
 def edit(rng: random.Random, doc: Doc[Any]) -> None:
-    """One edit of any kind."""
+    """Makes one random edit."""
     text, fields, rows, page = (doc.get(name, type=kind) for name, kind in KINDS.items())
     kind = rng.randrange(8)
     letters = str(text)
@@ -120,7 +120,7 @@ def test_libraries_show_one_text_though_two_wrote_under_one_client_id(has_owner:
     """Each node has a library copy, as an endpoint does, which is rebuilt when its content loses a conflict."""
     ours, theirs = typed(7, "AAAA"), typed(7, "BBBB")
     alone = [reading_of(ours, theirs), reading_of(theirs, ours)]
-    assert ["AAAA", "BBBB"] == alone  # what the library does by itself, forever
+    assert ["AAAA", "BBBB"] == alone  # on its own, the library would diverge permanently
 
     nodes = replicas(3)
     copies = [Document() for _ in nodes]
@@ -216,7 +216,7 @@ def test_writers_merge_their_own_updates_and_lose_nothing() -> None:
         if rng.random() < 0.1:
             states[at].join(states[rng.randrange(3)])
             docs[at].apply_update(states[at].value)
-    for state in states:  # it is kept up to date without a look at what was merged
+    for state in states:  # it is updated incrementally, without reading the merged updates
         kept, rebuilt = state._store.coverage(), Coverage(state._store.in_order())
         assert (rebuilt._written, rebuilt.deleted, rebuilt.roots) == (kept._written, kept.deleted, kept.roots)
     rng.shuffle(deltas)

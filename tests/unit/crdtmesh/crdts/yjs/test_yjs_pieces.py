@@ -1,4 +1,4 @@
-"""Pieces of Yjs documents: large updates under several dots, and how many roots there may be."""
+"""Large Yjs updates are split into pieces with separate dots, and the number of roots is limited."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def picture(size_bytes: int, client: int = 7) -> bytes:
 
 
 def with_roots(count: int, client: int = 7) -> bytes:
-    """An update with a letter in each of so many texts."""
+    """Builds an update that writes one letter into each of `count` texts."""
     roots = b"".join(
         b"\x04\x01" + bytes((len(name),)) + name + b"\x01x" for name in (b"%d" % at for at in range(count))
     )

@@ -1,4 +1,4 @@
-"""Rewriting of Yjs documents: what is saved by it, and that nothing is lost, whoever does it when."""
+"""Rewriting (compacting) a Yjs document saves space and loses nothing, whichever replica does it and when."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def typed(client: int, words: str) -> bytes:
 
 
 def rewrite(state: State[Any], *others: State[Any]) -> int:
-    """Has a replica rewrite all that is worth it; how often it did."""
+    """Rewrites a replica until nothing is worth rewriting, and returns the number of rewrites."""
     count = 0
     while (delta := state.apply(REWRITE)) is not None:
         count += 1
@@ -121,7 +121,8 @@ def test_of_two_contents_of_one_client_the_same_holds_after_a_rewriting() -> Non
     for names in permutations("abc"):
         table = ReplicaTable()
         one, other, owner = (replica(table, name) for name in names)
-        # The first is large enough to be left alone. The second is worth a rewriting, though not without the first.
+        # The first update is too large to be rewritten. The second is worth rewriting, but only together with the
+        # first.
         one.apply(merge(typed(7, "A" * FULL_BYTES)))
         other.apply(merge(typed(7, "BBBB")))
         for number in range(20):
@@ -145,7 +146,7 @@ def test_node_that_has_the_content_that_gave_way_hears_so_from_a_rewriting() -> 
     owner.join(other)
     delta = owner.apply(REWRITE)
     assert delta is not None
-    other._store.coverage()  # as a watch of it has it
+    other._store.coverage()  # as a watch would do
     other.join(delta)
     assert "AAAA" == text_of(other)
     assert 1 == other._store.rewritten

@@ -1,4 +1,4 @@
-"""Spawn's projections: whom they follow, as an SDK or a contract says it."""
+"""The sources of Spawn's projections, as an SDK or a contract declares them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ service Till {
 
 
 def registered() -> protocol_pb2.RegistrationRequest:
-    """What a released SDK says, which knows no projections."""
+    """Builds the registration of a released SDK, which does not support projections."""
     actors = {
         name: actor_pb2.Actor(
             id=actor_pb2.ActorId(name=name, system="shop"),

@@ -45,7 +45,7 @@ def decoded(answer: ActorInvocationResponse | bytes, state: StateUpdate | None =
     return decode_answer(data, actor=TILL, state=state, wall_ms=NOW_MS)
 
 
-# --- out
+# --- requests
 
 
 @pytest.mark.parametrize("actor", [TILL, SPAWNED])
@@ -94,7 +94,7 @@ def test_a_replicated_state_goes_as_its_value() -> None:
     assert (STATE_VALUE, ("PNCounter", 4)) == (state.type_url, values.plain_from_value(Value.FromString(state.value)))
 
 
-# --- back
+# --- responses
 
 
 def test_a_reply_is_read_as_it_came() -> None:

@@ -1,4 +1,4 @@
-"""Headers of a contract's request, as its action gets them."""
+"""How the headers of a contract request reach its action."""
 
 from __future__ import annotations
 

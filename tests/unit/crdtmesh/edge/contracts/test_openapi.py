@@ -1,4 +1,4 @@
-"""The OpenAPI document of a contract is a valid one, and says how each method is called."""
+"""A contract's OpenAPI document is valid and describes how to call each method."""
 
 from __future__ import annotations
 

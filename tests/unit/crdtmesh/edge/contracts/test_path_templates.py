@@ -1,4 +1,4 @@
-"""Path templates: which paths fit, as `google/api/http.proto` says, and what their fields hold."""
+"""Path templates match paths and bind fields as `google/api/http.proto` specifies."""
 
 from __future__ import annotations
 

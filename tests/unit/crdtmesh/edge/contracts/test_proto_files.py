@@ -1,4 +1,4 @@
-"""Files of contracts, as users have them."""
+"""Loading contract files in the layouts that users have."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def test_googles_services_are_read_and_other_copies_of_its_files_are_not(tmp_pat
 
     read = {each.name for each in read_protos(tmp_path).file}
     assert {"shop.proto", "signin/google/door.proto", "google/bell/v1/bell.proto"} == read
-    # A copy may lack what it imports. That is no reason to serve nothing, and the log has it.
+    # A copy may lack its imports. That is logged, and the other files are still served.
     bell.write_text(f'{bell.read_text()}\nimport "missing.proto";')
     assert ["shop.proto"] == [each.name for each in read_protos(tmp_path).file]
 

@@ -1,4 +1,4 @@
-"""How a node follows the `.proto` files of its users."""
+"""A node reloads the user's `.proto` files when they change."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Contracts:
         self.adopted: list[list[str]] = []
 
     def adopt(self, transcoding: Transcoding) -> None:
-        """Keeps the names of the services."""
+        """Records the names of the services."""
         self.adopted.append([service.name for service in transcoding.services])
 
 
@@ -31,7 +31,7 @@ async def test_files_are_followed_on_after_a_moment_with_too_many_open(
     (tmp_path / "shop.proto").write_text('syntax = "proto3";')
 
     async def changed() -> None:
-        """Nothing has."""
+        """Does nothing in this fake."""
 
     watch = asyncio.create_task(reloading.watch(Contracts(), tmp_path, reloading.state_of(tmp_path), changed))
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -51,7 +51,7 @@ async def test_file_that_is_being_saved_is_read_when_it_is_whole(
     monkeypatch.setattr(reloading, "SETTLED_S", 0.001)
     file = tmp_path / "shop.proto"
     file.write_text("")
-    # How often a look at the files found the saving in progress.
+    # The number of polls that saw the save in progress.
     looks = 0
 
     def look(path: Path) -> reloading.FilesState:

@@ -1,4 +1,4 @@
-"""Services of a contract: what is decided before an actor is called."""
+"""Contract services: the checks and routing before an actor is called."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ NOBODY: Final[Any] = None
 
 
 def contracts_of(folder: Path, text: str) -> Contracts:
-    """The services of a file, with no node behind them."""
+    """Builds the services of a file, without a node."""
     (folder / "hall.proto").write_text(text)
     return Contracts(NOBODY, NOBODY, Transcoding(read_protos(folder)), schemas=ActionSchemas(), system="hall")
 

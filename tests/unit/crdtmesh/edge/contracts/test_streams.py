@@ -1,4 +1,4 @@
-"""Streams of contracts: what is asked of the actor, and how far ahead of the reader."""
+"""Contract streams: the calls that they make to the actor, and how far they read ahead."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import StreamItem
 
 
 class Actor:
-    """Yields numbers, and keeps what it was asked."""
+    """A fake actor that yields numbers and records its calls."""
 
     def __init__(self, count: int, *, fails: bool = False) -> None:
         self.asked: list[str] = []
@@ -36,7 +36,7 @@ class Actor:
 
 
 def answered(ask: Ask, *requests: int) -> AsyncGenerator[Answer, None]:
-    """The answers to these requests, or to one."""
+    """Returns the responses to these requests, or to one default request."""
     return answers(ask, each_of([Int32Value(value=request) for request in requests or (1,)]), ContractCall())
 
 

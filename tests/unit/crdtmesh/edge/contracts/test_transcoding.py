@@ -1,4 +1,4 @@
-"""Users' `.proto` files: which request calls which method, with which message, and what is answered."""
+"""HTTP transcoding for users' `.proto` files: how requests map to methods and messages, and how replies are encoded."""
 
 from __future__ import annotations
 

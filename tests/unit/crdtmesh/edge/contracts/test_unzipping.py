@@ -1,4 +1,4 @@
-"""Requests that are compressed: what comes out is bounded, over all messages of one together."""
+"""The decompressed size of a request is limited, summed over all its messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ UNARY, STREAM = FORMS["application/proto"], FORMS["application/connect+proto"]
 
 
 def framed(*messages: bytes) -> bytes:
-    """Each compressed by itself."""
+    """Frames the messages, compressing each separately."""
     return b"".join(HEAD.pack(1, len(zipped)) + zipped for zipped in map(gzip.compress, messages))
 
 

@@ -1,4 +1,4 @@
-"""Frames, errors and deadlines of Connect and gRPC-Web, as their descriptions have them."""
+"""Frames, errors and deadlines of Connect and gRPC-Web follow their specifications."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Presence as providers write it."""
+"""Presence messages in the format of the Yjs providers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The connection of an editor: what it is sent, what is taken of it, and how it ends."""
+"""An editor's connection: what it receives, what the node accepts from it, and how it closes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.crdtmesh.edge.documents.test_frames import masked, read
 
 
 class Transport:
-    """Takes frames; the connection is told by hand when there is no room for more."""
+    """A fake transport that records frames. The test signals backpressure manually."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[int, bytes]] = []
@@ -23,7 +23,7 @@ class Transport:
         self.unsent = 0
 
     def set_protocol(self, _: object) -> None:
-        """It is told of everything by hand."""
+        """Does nothing, because the test calls the protocol directly."""
 
     def write(self, frame: bytes) -> None:
         self.sent += read(frame)
@@ -47,7 +47,7 @@ class Transport:
         self.ends.append("abort")
 
     def connection_lost(self, _: object) -> None:
-        """The server hears of it."""
+        """Records that the server was notified."""
         self.ends.append("lost")
 
 

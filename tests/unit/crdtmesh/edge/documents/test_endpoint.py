@@ -19,7 +19,7 @@ Connect = Callable[[str], Awaitable[ClientWebSocketResponse]]
 
 
 class Documents:
-    """Opens none."""
+    """A fake document registry that fails to open any document."""
 
     def __init__(self) -> None:
         self.error: Exception = ImportError("No module named 'pycrdt'")
@@ -30,7 +30,7 @@ class Documents:
 
 @pytest.fixture
 def documents() -> Documents:
-    """Those of the node."""
+    """The node's document registry."""
     return Documents()
 
 
@@ -48,7 +48,7 @@ async def connect(documents: Documents) -> AsyncIterator[Connect]:
 
 @pytest.fixture(autouse=True)
 def keeps_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever is refused is closed at once."""
+    """Makes the endpoint close rejected connections immediately."""
     monkeypatch.setattr(reconnect_throttle, "HOLD_S", 0.0)
 
 
@@ -79,7 +79,7 @@ async def test_provider_before_version_3_opens_a_document_by_its_first_question(
     for key in ("notes/a", "notes/a", "notes/b"):
         await socket.send_bytes(pack_text(key) + messages.ask(b"\x00"))
 
-    # One that was refused is not asked for again: a provider with a wrong token goes on asking.
+    # A rejected document is not opened again, although a provider with a wrong token keeps retrying.
     for key in ("notes/a", "notes/b"):
         assert pack_text(key) + messages.denied("too many", is_keyed=True) == await socket.receive_bytes()
 
@@ -121,7 +121,7 @@ async def test_refused_editors_are_kept_up_to_a_bound_and_more_of_them_get_no_co
         await connect(path)
     assert not kept.closed
 
-    # Who has a right to it is let in.
+    # An authorized client is admitted.
     assert (
         messages.denied(session.NO_LIBRARY, is_keyed=False) == await (await connect("/mesh/y/notes/a")).receive_bytes()
     )

@@ -1,4 +1,4 @@
-"""Frames of WebSocket: the examples of RFC 6455, pieces of any size, and what is refused."""
+"""WebSocket frames: the examples of RFC 6455, any chunking, and invalid frames."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ MASK = bytes.fromhex("37fa213d")
 
 
 def masked(frame: bytes) -> bytes:
-    """A frame of a server as a client sends it."""
+    """Masks a server frame, as a client would send it."""
     start = {126: 4, 127: 10}.get(frame[1], 2)
     content = bytes(byte ^ MASK[at % 4] for at, byte in enumerate(frame[start:]))
     return bytes((frame[0], frame[1] | 0x80)) + frame[2:start] + MASK + content
 
 
 def read(frame: bytes) -> list[tuple[int, bytes]]:
-    """What frames of a server hold."""
+    """Decodes server frames."""
     return [*FrameReader(1 << 30).read(masked(frame))]
 
 
@@ -58,12 +58,12 @@ def test_message_in_several_frames_may_have_others_of_the_connection_between_the
     [
         (frame_of(b"a"), PROTOCOL_ERROR),  # it is not masked
         (masked(b"\xc2\x01a"), PROTOCOL_ERROR),  # it is compressed
-        (masked(b"\x83\x01a"), PROTOCOL_ERROR),  # there is no such kind
-        (masked(b"\x80\x01a"), PROTOCOL_ERROR),  # it goes on with nothing
+        (masked(b"\x83\x01a"), PROTOCOL_ERROR),  # unknown opcode
+        (masked(b"\x80\x01a"), PROTOCOL_ERROR),  # a continuation without a first frame
         (masked(b"\x02\x01a\x82\x01a"), PROTOCOL_ERROR),
         (masked(b"\x08\x00"), PROTOCOL_ERROR),  # a close in several frames
         (masked(frame_of(bytes(126), CLOSE)), PROTOCOL_ERROR),
-        (masked(frame_of(bytes(10)))[:6], TOO_BIG),  # before it is there
+        (masked(frame_of(bytes(10)))[:6], TOO_BIG),  # rejected before the payload arrives
         (masked(b"\x02\x05abcde") + masked(b"\x80\x05abcde"), TOO_BIG),
     ],
 )

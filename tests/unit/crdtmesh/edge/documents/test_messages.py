@@ -1,4 +1,4 @@
-"""Messages of Yjs's providers: bytes that those of npm make, and bytes that none of them does."""
+"""Decoding the messages of npm's Yjs providers, and rejecting invalid messages."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_message_of_hocuspocus_has_its_key_in_front() -> None:
 
 
 def test_quiet_node_says_what_providers_of_all_versions_read() -> None:
-    """Each looks for a document's name first, and a ping of one byte ends the program of those before version 4."""
+    """All versions read a document name first, and a one-byte ping crashes providers before version 4."""
     assert ("", messages.Presence(b"\x00")) == messages.read_keyed(messages.STILL_HERE)
 
 
@@ -51,10 +51,10 @@ def test_quiet_node_says_what_providers_of_all_versions_read() -> None:
         b"",
         b"\x00",
         b"\x00\x03\x00",
-        b"\x00\x00\x01\x05",  # a state vector of five clients without one
-        b"\x00\x00\x03\x00\x01\x01",  # one with bytes behind its end
+        b"\x00\x00\x01\x05",  # a state vector that announces five clients and has none
+        b"\x00\x00\x03\x00\x01\x01",  # a state vector with trailing bytes
         b"\x00\x02\x7fshort",
-        b"\x02\x02\x00",  # what only a node says
+        b"\x02\x02\x00",  # a message that only a node may send
         b"\x06\x00",
         b"\x07\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
         b"\xff" * 32,

@@ -1,4 +1,4 @@
-"""An open document: what its writers hear, and when it is put away."""
+"""An open document: what its writers receive, and when it is closed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ FAILED = CallFailure(1, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the disk is 
 
 
 class Connection:
-    """What an editor was told."""
+    """A fake connection that records the messages to an editor."""
 
     def __init__(self) -> None:
         self.told: list[messages.Message | bytes] = []
@@ -44,11 +44,11 @@ class Connection:
 
 
 class Mesh:
-    """Takes updates, as an engine, and has one watch."""
+    """A fake engine that accepts updates and has one watch."""
 
     def __init__(self) -> None:
         self.failure: CallFailure | None = None
-        self.fault = b""  # what alone makes an update fail
+        self.fault = b""  # only an update with this content fails
         self.taken: list[list[PlainValue]] = []
         self.skipped: list[int] = []
         self.looks = 0
@@ -78,11 +78,11 @@ class Mesh:
 
     @property
     def version(self) -> int:
-        """Of the entry."""
+        """The entry's version."""
         return len(self.taken)
 
     def read(self, _: EntryKey) -> Mesh | None:
-        """The entry, as a replica has it."""
+        """Returns the entry, as a replica would."""
         return self if self.taken else None
 
     def skip(self, version: int) -> None:
@@ -92,7 +92,7 @@ class Mesh:
         self.looks += 1
 
     def wake(self) -> None:
-        """An engine would work now."""
+        """Does nothing in this fake."""
 
     def open(self, *_: Any, **__: Any) -> Mesh:
         return self
@@ -173,7 +173,7 @@ async def test_change_of_an_editor_is_not_told_by_the_watch_too_unless_it_seemed
     await until(lambda: len(ann.told) == 1)
     document.write(writer, typed("b"))
     await until(lambda: len(ann.told) == 2)
-    assert ([2], 0) == (mesh.skipped, mesh.looks)  # the first one makes the entry, whose end is told
+    assert ([2], 0) == (mesh.skipped, mesh.looks)  # the first update creates the entry, whose deletion must be reported
 
     mesh.failure = FAILED
     document.write(writer, typed("c"))
@@ -283,7 +283,7 @@ async def test_echo_of_what_an_editor_heard_is_no_change() -> None:
     await until(lambda: bob.told)
     document.write(echoing, update)
     assert [messages.Update(update)] == bob.told
-    await until(lambda: len(bob.told) == 2)  # when all is on the disk that it could have heard
+    await until(lambda: len(bob.told) == 2)  # once everything that it could have received is on disk
 
     assert [[update], []] == mesh.taken
     assert 2 * [messages.Update(update)] == bob.told

@@ -1,4 +1,4 @@
-"""Large documents come to providers in parts."""
+"""Large documents are sent to providers in parts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SIZE = 1_000
 
 @pytest.fixture(autouse=True)
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Parts that a test can fill."""
+    """Lowers the part size so that a test can exceed it."""
     monkeypatch.setattr(parts, "PART_BYTES_MAX", SIZE)
 
 

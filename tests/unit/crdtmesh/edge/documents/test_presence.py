@@ -1,4 +1,4 @@
-"""Who is at a document: what counts of what connections and nodes say of each other's clients."""
+"""Presence at a document: which claims of connections and nodes about clients are accepted."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_client_that_reconnects_with_its_old_clock_is_visible() -> None:
 
     assert here.take(3, [state(7, 3)], now_ns=0)
 
-    assert [state(7, 4)] == here.take_untold()  # the others take nothing with the clock of its end
+    assert [state(7, 4)] == here.take_untold()  # peers ignore a state with the same clock as the client's removal
 
 
 def test_client_of_an_unreachable_node_can_reconnect_here() -> None:
@@ -167,7 +167,7 @@ def test_who_is_not_renewed_is_gone_before_30_seconds_and_forgotten_later() -> N
 
     here.sweep(now_ns=SILENCE_NS_MAX + 1)
     assert [state(7, 3, GONE)] == here.take_untold()
-    assert [] == here.take_untold_elsewhere()  # its node speaks for it
+    assert [] == here.take_untold_elsewhere()  # its own node reports it
 
     here.sweep(now_ns=REMEMBERED_NS + 1)
     here.take(BOB, [state(7, 1)], now_ns=REMEMBERED_NS + 1)

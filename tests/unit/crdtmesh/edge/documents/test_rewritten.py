@@ -1,4 +1,4 @@
-"""Editors whose document holds what does not count are sent away: their libraries would keep it forever."""
+"""Editors whose document contains content that lost a conflict are disconnected, because Yjs would keep it forever."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KEY = EntryKey("shop", "letter", "YDocument")
 
 
 def typed(word: bytes) -> Operation:
-    """Client 7 types a word of two letters as its first."""
+    """Returns the update in which client 7 types its first two letters."""
     return Operation("merge", (b"\x01\x01\x07\x00\x04\x01\x01t\x02" + word + b"\x00",))
 
 

@@ -1,4 +1,4 @@
-"""What becomes of messages of Hocuspocus for documents that are open, left, or not open yet."""
+"""How Hocuspocus messages are handled for documents that are open, closed or not yet open."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAREWELL = KEY + b"\x07"
 
 
 class Document:
-    """All documents of a node: one that answers what it takes."""
+    """A fake that acts as the node's registry and its only document, and responds to each message."""
 
     def __init__(self) -> None:
         self.is_open = False
@@ -43,13 +43,13 @@ class Document:
 
 @pytest.fixture
 def document() -> Document:
-    """What the page opens."""
+    """The document that the client opens."""
     return Document()
 
 
 @pytest.fixture
 async def page(document: Document) -> AsyncIterator[ClientWebSocketResponse]:
-    """A connection of Hocuspocus."""
+    """A Hocuspocus connection."""
     served = EditorEndpoint(cast("Any", document), Access("home"), on_rejected=lambda *_: None, others=NoRoutes())
     application = web.Application()
     application.router.add_get("/{path:.*}", served.serve)

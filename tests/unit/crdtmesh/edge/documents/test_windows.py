@@ -1,4 +1,4 @@
-"""Windows of one browser at one document: each hears of the others by the node, and by the browser itself."""
+"""Two windows of one browser edit a document, and receive each other's presence through the node and directly."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ class Window:
         self.has_gone = False
 
     def show(self, text: str) -> None:
-        """Its user is somewhere else."""
+        """Changes this window's presence state."""
         self.clocks[self.client] = self.clocks.get(self.client, -1) + 1
         self.states[self.client] = text
         self._say([self.client])
 
     def take(self, states: list[ClientState]) -> None:
-        """`applyAwarenessUpdate`."""
+        """Models `applyAwarenessUpdate` of y-protocols."""
         changed = []
         for client, clock, text in states:
             known = self.clocks.get(client, 0)
@@ -66,10 +66,10 @@ class Browser:
         left, right = self.windows
         left.from_window, right.from_window = right.to_window, left.to_window
         for window in self.windows:
-            window.show("nothing yet")  # each speaks of itself first
+            window.show("nothing yet")  # each window first announces itself
 
     def step(self) -> bool:
-        """Brings one message to where it goes; whether there was any."""
+        """Delivers one message, and returns False if none was in flight."""
         ways = [(window, way) for window in self.windows for way in (window.from_node, window.from_window) if way]
         to_node = [window for window in self.windows if window.to_node]
         if not (ways or to_node):
@@ -92,7 +92,7 @@ class Browser:
         raise AssertionError("they tell each other the same forever")
 
     def sweep(self, *, has_come: bool) -> None:
-        """Some seconds later, in which somebody else has come or not."""
+        """Runs the presence sweep a few seconds later, optionally after another editor has joined."""
         if has_come:
             self._presence.renew()
         self._now_ns += int(SWEEP_INTERVAL_S * 1e9)

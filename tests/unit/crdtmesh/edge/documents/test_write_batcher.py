@@ -1,4 +1,4 @@
-"""When documents write."""
+"""When an open document writes its batched changes."""
 
 from __future__ import annotations
 

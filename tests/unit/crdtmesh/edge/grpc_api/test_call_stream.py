@@ -1,4 +1,4 @@
-"""What a node reads in a caller's batches."""
+"""How a node decodes a caller's batches."""
 
 from __future__ import annotations
 

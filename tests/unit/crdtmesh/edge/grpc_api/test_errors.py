@@ -1,4 +1,4 @@
-"""Errors that leave by gRPC."""
+"""Encoding errors as gRPC statuses."""
 
 from urllib.parse import quote
 
@@ -13,7 +13,7 @@ def test_a_long_text_leaves_room_for_the_outcome_in_the_headers(text: str) -> No
 
     assert shown.endswith("…")
     assert text.startswith(shown[:-1])
-    # gRPC encodes it as a URL, but for a few signs.
+    # gRPC percent-encodes the message, except for a few characters.
     assert len(quote(shown[:-1], safe=" !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~")) <= STATUS_SIZE_BYTES_MAX
 
 

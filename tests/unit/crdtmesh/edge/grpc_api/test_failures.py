@@ -1,4 +1,4 @@
-"""Errors of servicers, and of the layers below them, as statuses."""
+"""Errors of servicers and lower layers are mapped to gRPC statuses."""
 
 from typing import Any, cast
 
@@ -14,7 +14,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome, ShuttingDown
 
 
 class Context:
-    """What a call ended with."""
+    """A fake gRPC context that records how the call was aborted."""
 
     def __init__(self) -> None:
         self.ended: tuple[str, ...] = ()
@@ -27,7 +27,7 @@ class Context:
 
 @answering
 class Servicer:
-    """Raises what it is asked for."""
+    """Raises the exception that it receives as the request."""
 
     async def Raise(self, request: Exception, context: object) -> None:  # noqa: N802 - as methods of a protocol are called
         raise request

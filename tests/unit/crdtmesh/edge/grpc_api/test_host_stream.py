@@ -1,4 +1,4 @@
-"""What a node makes of a host's answers."""
+"""How a node decodes a host's results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Actors.Job`: what became of a job is for whoever may call its action."""
+"""`Actors.Job`: only callers who may call a job's action can read its outcome."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -18,7 +18,7 @@ JOB = Job("j1", ActorAddress("media", "render"), "encode", 0, ending=("text", b"
 
 
 class Asking:
-    """A client's call, and the node that it asks."""
+    """A fake that acts as both the call's context and the node."""
 
     def __init__(self, *jobs: Job) -> None:
         self.cancelled: list[str] = []
@@ -31,7 +31,7 @@ class Asking:
         return self.runtime
 
     async def committed(self) -> None:
-        """All is on disk."""
+        """Returns immediately, because the fake has no disk."""
 
     async def job_changed(self, job: str, seen: str, *, timeout_ms: int) -> tuple[str, bytes]:
         self.waits.append(timeout_ms)

@@ -1,4 +1,4 @@
-"""A node that is asked before it is whole, and a leave that takes longer than its caller waits."""
+"""Requests to a node that is still starting, and a leave that outlasts its caller's timeout."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2
 
 
 class Leaving:
-    """A node that hands its state over until `taken` is set."""
+    """A fake node that keeps transferring its state until `taken` is set."""
 
     def __init__(self) -> None:
         self.taken = asyncio.Event()

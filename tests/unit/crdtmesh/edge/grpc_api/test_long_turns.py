@@ -1,4 +1,4 @@
-"""Turns on long states: what takes long of them is done in threads, and comes in its place."""
+"""Turns on large states offload their slow work to threads, and still run in order."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def added(*elements: str) -> list[Operation]:
 
 
 class Bench:
-    """A node on which all is long from 300 bytes on, with a caller and a host that are driven by hand."""
+    """A node that offloads all data from 300 bytes on, with a caller and a host that the test drives."""
 
     def __init__(self) -> None:
         replica = Replica(

@@ -1,4 +1,4 @@
-"""Unary calls that go by a stream: a real server and the SDK's side of it."""
+"""Unary calls multiplexed over a stream, between a real server and the SDK."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2 as pb
 
 
 class Words(state_pb2_grpc.StateServicer):
-    """Does what a key says."""
+    """A fake `State` service whose behaviour depends on the requested key."""
 
     def __init__(self) -> None:
         self.is_closed = asyncio.Event()
@@ -53,7 +53,7 @@ class Words(state_pb2_grpc.StateServicer):
 
 
 class Contract:
-    """A user's own service, which has every method."""
+    """A fake user service that accepts every method."""
 
     names = ()
     pool = descriptor_pool.Default()
@@ -84,7 +84,7 @@ async def served(request: pytest.FixtureRequest) -> AsyncIterator[Served]:
     with tempfile.TemporaryDirectory(prefix="many") as folder:
         await server.start(host="127.0.0.1", port=0, socket_path=Path(folder) / "n.sock")
         if request.param == "elsewhere":
-            server._shortcuts._path = ""  # as it is for programs of other machines
+            server._shortcuts._path = ""  # as for programs on other machines
         async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
             calls = UnaryCalls(channel)
             served = Served(server, words, calls)
@@ -206,7 +206,7 @@ async def test_a_request_in_two_parts_is_one(served: Served) -> None:
     rest = pb.GetStateRequest(key=pb.StateKey(key="whole"), without_token=True).SerializeToString()
 
     assert "whole" == (await served.calls.call("State.Get", Parts(pb.GetStateRequest, head, rest), timeout_s=5)).token
-    alone = UnaryCalls(served.calls._channel)  # by a call of gRPC
+    alone = UnaryCalls(served.calls._channel)  # as a plain gRPC call
     assert "whole" == (await alone.call("State.Get", Parts(pb.GetStateRequest, head, rest), timeout_s=5)).token
 
 

@@ -1,4 +1,4 @@
-"""The gRPC server: how it waits for calls, and which of its services answer."""
+"""The gRPC server: how it waits for calls, and which services respond."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def test_next_call_is_awaited_once_and_not_for_each_method(server: GrpcSer
 
 
 class Slow(state_pb2_grpc.StateServicer):
-    """Answers when it may."""
+    """Responds once `may_answer` is set."""
 
     def __init__(self) -> None:
         self.is_asked, self.may_answer = asyncio.Event(), asyncio.Event()
@@ -97,7 +97,7 @@ async def test_a_call_that_comes_when_the_server_ends_is_answered(tmp_path: Path
 
 @answering
 class Refusing(state_pb2_grpc.StateServicer):
-    """Refuses calls, and tells when what it had made of one has left memory."""
+    """Rejects calls, and signals when the objects of a call have been freed."""
 
     def __init__(self) -> None:
         self.is_freed = asyncio.Event()

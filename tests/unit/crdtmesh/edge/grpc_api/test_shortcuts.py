@@ -1,4 +1,4 @@
-"""Streams whose messages go past gRPC: a real server, the SDK's way to open them, and the ways back."""
+"""Shortcuts (streams whose messages bypass gRPC) between a real server and the SDK, and the fallbacks to gRPC."""
 
 from __future__ import annotations
 
@@ -183,7 +183,7 @@ async def test_sockets_that_can_not_be_deleted_do_not_hold_up_the_end() -> None:
         await http.start(host="127.0.0.1", port=0, socket_path=http_path)
         for path in (served.path, served.path.with_name("n.sock.streams"), http_path):
             path.unlink()
-            path.mkdir()  # is refused, as everything is on a disk that has become read-only
+            path.mkdir()  # binding fails, as it would on a disk that has become read-only
 
         await http.stop()
         await served.server.stop(grace_s=0)

@@ -43,7 +43,7 @@ async def test_operations_of_a_large_update_are_parsed_in_a_thread(monkeypatch: 
 
         assert size_of(operations) == size_of(found)
 
-    # What the loop asks for several times is known: nobody looks at the elements again.
+    # The size is cached, so repeated queries on the loop do not scan the elements again.
     monkeypatch.setattr(operation_sizes, "_size_within", None)
     assert 400_000 < size_of(found)
     short, long = readers
@@ -51,7 +51,7 @@ async def test_operations_of_a_large_update_are_parsed_in_a_thread(monkeypatch: 
 
 
 class NoDeadline:
-    """The context of a caller that waits for as long as it takes."""
+    """The context of a call without a deadline."""
 
     def time_remaining(self) -> None:
         return None

@@ -1,4 +1,4 @@
-"""Short requests to `State` without a task each: answered as by the way of all calls, or left to it."""
+"""The fast path answers small `State` requests without a task. It must match the general path or defer to it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ PATHS: dict[type, str] = {
 
 
 class Told:
-    """The context of a call that ends by a status."""
+    """A fake gRPC context that records the status of an aborted call."""
 
     answer = UnaryAnswer()
 
@@ -50,7 +50,7 @@ class Told:
 
 
 class Node:
-    """Both ways to one replica, whose disk is at once done."""
+    """The fast path and the general path to one replica, whose commits complete immediately."""
 
     def __init__(self, access: Access | None = None) -> None:
         self.is_slow = False
@@ -76,7 +76,7 @@ class Node:
         self.servicer = state.StateServicer(self.engine, PendingCalls(self.engine), system="shops")
 
     def finish(self, error: str | None = None) -> None:
-        """The disk is done."""
+        """Completes the pending commit."""
         self.engine.persisted(self.written, error)
 
     def tell(self, answers: Answers) -> None:
@@ -86,7 +86,7 @@ class Node:
             self.answers.put_nowait(answer)
 
     def takes(self, request: Any, number: int = 7) -> bool:
-        """Whether a request goes the quick way, in the parts of the SDK."""
+        """Splits a request as the SDK does, and returns whether the fast path accepts it."""
         head, rest = type(request)(), type(request)()
         for field, value in request.ListFields():
             part = rest if field.name in ("mutations", "operation_id", "expected", "value", "after") else head
@@ -97,7 +97,7 @@ class Node:
         return is_taken
 
     async def answered_quickly(self, request: Any) -> UnaryAnswer | None:
-        """None when it is left to the others."""
+        """Returns the fast path's response, or None if it defers to the general path."""
         if not self.takes(request):
             return None
         answer = await self.answers.get()
@@ -159,7 +159,7 @@ def named(kind: Any, type_name: str = "PNCounter", *, key: str = "stock", **more
 
 async def test_entries_are_read_changed_and_removed_as_by_the_way_of_all_calls() -> None:
     quick, other = Node(), Node()
-    for node in (quick, other):  # a majority of one, which swaps ask
+    for node in (quick, other):  # swaps need a majority, here of one voter
         node.engine.create_mesh()
         node.engine.runtime.use_ballots(has_ballots=True)
     one, two = values.data_from_plain(1), values.data_from_plain("two")
@@ -249,7 +249,7 @@ async def test_nobody_is_answered_who_does_not_wait_any_more(node: Node) -> None
 
 async def test_each_row_is_judged_by_the_role_and_the_rate_of_its_caller() -> None:
     def allowed(role: str, count: int) -> int:
-        """How many of so many updates go the quick way; the others are refused on the way of all calls."""
+        """Returns how many of `count` updates take the fast path. The general path rejects the rest."""
         token = _CURRENT.set(Principal(role, "mary"))
         try:
             node = Node(Access("home", is_open=False, rate_max=3, clock_s=lambda: 0.0))

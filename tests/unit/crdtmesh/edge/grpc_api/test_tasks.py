@@ -25,7 +25,7 @@ async def test_work_that_fails_ends_the_block_with_its_error() -> None:
         async with companion(_fails()):
             await _forever()
 
-    # The block's own task is not left half cancelled.
+    # The task that runs the block has no pending cancellation.
     await asyncio.sleep(0)
 
 

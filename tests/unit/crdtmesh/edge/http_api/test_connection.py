@@ -1,4 +1,4 @@
-"""A connection answers one usual request after the other, and gives itself away at the first other."""
+"""A connection serves common requests itself, and passes itself to a general server at the first unusual request."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def post(body: bytes, *fields: bytes) -> bytes:
 
 
 class Transport(asyncio.Transport):
-    """Remembers what is done to it."""
+    """A fake transport that records its calls."""
 
     def __init__(self, at: Any = ("127.0.0.1", 9001)) -> None:
         super().__init__({"sockname": at})
@@ -57,7 +57,7 @@ class Transport(asyncio.Transport):
 
 
 class Successor(asyncio.Protocol):
-    """What takes over."""
+    """The protocol that takes over the connection."""
 
     def __init__(self) -> None:
         self.data = b""
@@ -71,7 +71,7 @@ class Successor(asyncio.Protocol):
 
 
 class Server:
-    """Sends bodies back, once it may."""
+    """Echoes request bodies once `may_answer` is set."""
 
     def __init__(self) -> None:
         self.may_answer = asyncio.Event()
@@ -118,7 +118,7 @@ class Link:
         self.connection.connection_made(self.transport)
 
     async def send(self, *pieces: bytes) -> list[bytes]:
-        """The answers after these pieces."""
+        """Feeds these pieces to the connection, and returns the responses."""
         for piece in pieces:
             self.connection.data_received(piece)
         for _ in range(10):

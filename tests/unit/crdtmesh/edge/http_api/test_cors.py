@@ -1,4 +1,4 @@
-"""Which web pages of other origins may call."""
+"""CORS: which other origins may call the node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests that a web page of another site may have sent are told from all others."""
+"""The guard detects requests that a web page of another site may have sent."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOOPBACK = ("127.0.0.1", 9001)
 
 
 class Socket:
-    """A transport that came in at an address."""
+    """A fake transport with a given local and peer address."""
 
     def __init__(self, name: Any, peer: Any = None) -> None:
         self._names = {"sockname": name, "peername": peer}
@@ -48,7 +48,7 @@ def test_a_name_that_leads_to_loopback_is_kept_out(host: str) -> None:
     with pytest.raises(Forbidden, match="Host"):
         check(host, at=("::1", 9001, 0, 0))
     with pytest.raises(Forbidden, match="Host"):
-        check(host, at=("::ffff:127.0.0.1", 9001, 0, 0))  # IPv4 at a socket for both families
+        check(host, at=("::ffff:127.0.0.1", 9001, 0, 0))  # an IPv4 address on a dual-stack socket
 
 
 @pytest.mark.parametrize("at", ["/run/http.sock", b"", ("10.0.0.7", 9001)])
@@ -118,7 +118,7 @@ def test_who_comes_by_a_proxy_is_no_local_operator(field: str, at: Any) -> None:
         enter(access, "http/system", request(**shown))
     enter(access, "http/invoke", request(**shown))
     assert "client/shop" == str(current())
-    # The connection may be one that this machine uses too.
+    # A local client may be using the same connection.
     enter(access, "http/system", make_mocked_request("POST", "/api/v1/system", transport=Socket(at)))
     assert "local" == str(current())
 
@@ -132,7 +132,7 @@ def test_where_everyone_may_enter_a_proxy_changes_nothing() -> None:
 
 
 def test_who_has_gone_is_nobody() -> None:
-    """A transport that has ended may know no address, as that of a Unix socket."""
+    """A closed transport may report no address, just like a Unix socket."""
     request = make_mocked_request("POST", "/api/v1/system", transport=Socket(None))
 
     for judge in (check_origin, is_remote, lambda gone: enter(Access("shops", is_open=False), "http/system", gone)):

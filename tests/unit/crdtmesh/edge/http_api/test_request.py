@@ -1,4 +1,4 @@
-"""Usual requests are read in one step; everything else is left to a general server."""
+"""Common requests are parsed in one step, and all others are left to a general server."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_a_usual_request_is_read() -> None:
     "data",
     [
         b"",
-        USUAL[:40],  # the head is not whole
+        USUAL[:40],  # the head is incomplete
         USUAL.replace(b"POST", b"PUT"),
         USUAL.replace(b"POST", b"HEAD"),
         USUAL.replace(b"1.1", b"1.0"),

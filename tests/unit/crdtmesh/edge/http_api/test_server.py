@@ -1,4 +1,4 @@
-"""Which connections the HTTP server keeps: not too many, none that idles, and at its end none."""
+"""The HTTP server limits its connections, closes idle connections, and closes all at shutdown."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.unit.crdtmesh.edge.http_api.test_connection import Transport, post
 
 
 class Api:
-    """Answers once it may."""
+    """Responds once `may_answer` is set."""
 
     is_open = True
 
@@ -54,7 +54,7 @@ class Server:
         raise AssertionError(request)
 
     def open(self, *, idle_s: float = 0.0, data: bytes = b"") -> tuple[Connection, Transport]:
-        """A connection that has waited for so long."""
+        """Opens a connection that has been idle for `idle_s` seconds."""
         connection, transport = self.connections(), Transport()
         connection.connection_made(transport)
         if data:
@@ -72,7 +72,7 @@ async def server() -> AsyncIterator[Server]:
 
 
 class Sockets:
-    """WebSockets whose pages are closed before they are open."""
+    """WebSockets whose clients disconnect before the handshake completes."""
 
     def serves(self, request: web.BaseRequest) -> bool:
         return request.path == "/socket"

@@ -1,4 +1,4 @@
-"""Where user functions may be called: the table of hostile addresses."""
+"""Which callback addresses of user functions are allowed, with a table of hostile addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A user function as a host: what it is called for, and what not."""
+"""A user function as a host: which turns are sent to it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ActorInvocationResponse
 
 
 class Engine:
-    """What a host tells its node."""
+    """A fake engine that records what the host reports."""
 
     def __init__(self) -> None:
         self.answered: list[int] = []
@@ -66,7 +66,7 @@ class Function:
         self.port = self._server.sockets[0].getsockname()[1]
 
     def stop(self) -> None:
-        """Takes no more connections; those that there are stay."""
+        """Stops accepting connections, and keeps the existing ones."""
         assert self._server is not None
         self._server.close()
 
@@ -130,7 +130,7 @@ async def test_a_user_function_that_is_back_before_its_last_turn_has_ended_stays
 
 
 class LongEntry:
-    """A long state, which notes the threads that read it."""
+    """A large state that records which threads read it."""
 
     def __init__(self) -> None:
         self.readers: list[int] = []

@@ -1,4 +1,4 @@
-"""The user functions of a node, from one of its runs to the next."""
+"""A node remembers its user functions across restarts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Node(Engine):
         return self
 
     def register(self, definitions: Any) -> None:
-        """Their node knows them."""
+        """Does nothing, as if the node already knew the definitions."""
 
 
 async def test_a_user_function_whose_name_has_no_address_at_the_start_is_called_once_it_has(

@@ -19,7 +19,7 @@ def request(system: str, **actions: str) -> RegistrationRequest:
 
 
 def read(folder: Path) -> dict[str, dict[str, dict[str, str]]]:
-    """Systems, actors and their first actions, by where the user function is."""
+    """Returns the stored systems, actors and first actions, by the user function's address."""
     return {
         where: {
             each.actor_system.name: {

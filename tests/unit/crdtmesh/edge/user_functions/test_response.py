@@ -1,4 +1,4 @@
-"""What the HTTP servers under the SDKs send, and what nobody should."""
+"""Parsing the responses of the SDKs' HTTP servers, and rejecting invalid responses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OK = b"HTTP/1.1 200 OK\r\n"
 
 
 def read(*pieces: bytes, is_ended: bool = False) -> Answer | None:
-    """What a reader makes of these pieces, and of the connection's end."""
+    """Parses these pieces, optionally followed by the end of the connection."""
     reader = AnswerReader(body_size_bytes_max=BODY_MAX)
     answer = None
     for piece in pieces:

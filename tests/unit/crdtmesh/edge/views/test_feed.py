@@ -13,7 +13,7 @@ TABLE = ViewTable(frozenset({"View"}), "sku", lambda _, data: data[:1])
 
 
 class Copy:
-    """What the query process of a node holds."""
+    """The rows that a node's query process holds."""
 
     def __init__(self, node, actor, table=TABLE):
         node.runtime.record_owners(is_enabled=True)

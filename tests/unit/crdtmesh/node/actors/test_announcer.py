@@ -1,4 +1,4 @@
-"""The announcer between a real engine and two replicas that hear of each other's entries as after a restart."""
+"""The announcer with a real engine, and two replicas that receive each other's entries as after a restart."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The process beside a node that hosts its actors."""
+"""The child process that hosts a node's actors."""
 
 from __future__ import annotations
 

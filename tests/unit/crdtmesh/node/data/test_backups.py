@@ -1,4 +1,4 @@
-"""Backups of a replica's disk: a node that starts on one has its data, and does not count as if it had all."""
+"""A node that starts from a backup has its data, but does not count toward quorum until it has caught up."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def opened(directory: Path, node: str) -> tuple[SqliteStore, Replica]:
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Path:
-    """What a node leaves that has reconciled and counted to 5."""
+    """The data directory of a reconciled node whose counter is at 5."""
     store, replica = opened(tmp_path / "a", "a")
     replica.update(KEY, [Operation("increment", (5,))], ticket=None, wall_ms=WALL_MS)
     for output in replica.take_outgoing():
@@ -79,7 +79,7 @@ def test_a_directory_belongs_to_its_restore_until_that_is_done(directory: Path, 
     with pytest.raises(StoreInUse):
         restore(tmp_path / "file", new, node="a", cluster="c")
     held.release()
-    # What is there when a restore was killed.
+    # The leftovers of a restore that was killed.
     (new / f"{DATABASE_NAME}.new").write_bytes(b"half")
     (new / f"{DATABASE_NAME}.new-journal").write_bytes(b"half")
     with pytest.raises(StoreExists, match="restore again"):

@@ -1,4 +1,4 @@
-"""Documents are rewritten by their owner, whoever else is there or away."""
+"""Each document is compacted by its owner, whichever other nodes are reachable."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def typed(client: int) -> Operation:
 def engine_of(
     replica: Replica, *, reaches: Callable[[str], bool] = bool, wake: Callable[[], None] = lambda: None, **others: Any
 ) -> Any:
-    """What the rewriting asks of an engine."""
+    """A fake engine with only what compaction needs."""
     return SimpleNamespace(replica=replica, runtime=SimpleNamespace(reaches=reaches), wake=wake, **others)
 
 
 class Nodes:
-    """The rewriting of each node of a mesh, whose timers run when the test says so."""
+    """The compactors of all nodes of a mesh, with timers that the test fires."""
 
     def __init__(self, mesh: Mesh) -> None:
         self.mesh = mesh
@@ -65,7 +65,7 @@ class Nodes:
         return len(entry.store.live)
 
     def run(self) -> None:
-        """Tells the nodes what has changed, and lets all timers run out."""
+        """Notifies the nodes of changes, and fires all timers."""
         self.mesh.drain()
         for name, node in self.mesh.nodes.items():
             if name not in self.away:
@@ -181,7 +181,7 @@ def test_document_that_people_write_in_is_rewritten_some_times_a_minute() -> Non
     rewriting = DocumentCompaction(engine, "a", b"key", later)
     for number in range(8):
         mesh.update("a", KEYS[0], typed(number + 1))
-        for _ in range(200):  # what they send once more counts for its size, and makes no long document
+        for _ in range(200):  # duplicates count toward the size threshold, but do not make the document large
             mesh.update("a", KEYS[0], typed(1))
         if number % 4 == 3:
             rewriting.changed(KEYS[0])

@@ -59,7 +59,8 @@ def test_a_renamed_host_is_told_of_the_directory_that_it_had(tmp_path: Path, mon
     assert "cellar" not in told
     assert "" == data_elsewhere(NodeConfig(name="second"))
 
-    held = lock(tmp_path / "crdtmesh" / "kitchen")  # a node that runs beside this one is no earlier self
+    # The directory of a running node is not mistaken for this node's earlier one.
+    held = lock(tmp_path / "crdtmesh" / "kitchen")
     assert "" == data_elsewhere(NodeConfig())
     held.release()
 

@@ -18,7 +18,7 @@ from crdtmesh.node.members.injected_partitions import InjectedPartitions
 
 @pytest.fixture
 def control() -> Iterator[tuple[socket.socket, InjectedPartitions]]:
-    """The supervisor's end, and the table of the node at the other."""
+    """The supervisor's socket, and the node's partition table at the other end."""
     ours, theirs = socket.socketpair()
     ours.send(b"{}\n")
     with ours, theirs:
@@ -41,7 +41,7 @@ async def test_latest_whole_table_wins_however_the_stream_is_split(control):
 
 
 class End:
-    """One end of a link, and what has come to it."""
+    """One end of a link, and the messages that it received."""
 
     def __init__(self, name: str, cuts: InjectedPartitions | None = None) -> None:
         self.identity = LinkIdentity(cluster="c", node=name, start_id=name.encode())
@@ -76,7 +76,7 @@ async def test_partition_blocks_all_messages_until_it_heals(
         await asyncio.sleep(0)
     assert here.manager.send("b", Channel.CONTROL, b"one")
     assert there.manager.send("a", Channel.CONTROL, b"two")
-    await asyncio.sleep(0.05)  # only time could bring what must not come
+    await asyncio.sleep(0.05)  # give the message, which must not arrive, time to arrive
     assert here.got.empty()
     assert there.got.empty()
 

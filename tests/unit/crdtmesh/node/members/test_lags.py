@@ -1,4 +1,4 @@
-"""Lags say what a peer lacks, and since when; what it says is checked."""
+"""Lags report what a peer lacks and since when, and the peer's responses are validated."""
 
 from collections.abc import Mapping
 
@@ -11,7 +11,7 @@ A, B = b"a" * 16, b"b" * 16
 
 
 class Mesh:
-    """This node, and one peer that answers with what it has."""
+    """This node, and one peer that reports its applied events."""
 
     def __init__(self) -> None:
         self.here: dict[bytes, int] = {}
@@ -24,7 +24,7 @@ class Mesh:
         return {} if self.there is None else {"p": Lags(lambda: self.there or {}, self.ask).answer()}
 
     async def look(self) -> Lag | None:
-        """The lag after one more question."""
+        """Polls the peer once more and returns its lag."""
         self.now_s += ASK_INTERVAL_S
         self.lags.of_peers({"p"})
         assert self.lags._asking is not None
@@ -39,10 +39,10 @@ async def test_a_peer_lacks_what_it_has_not_applied_since_this_node_had_it() -> 
 
     mesh.here = {A: 7, B: 3}
     assert Lag(2, 0) == await mesh.look()
-    mesh.there = None  # it can't be reached: what it said last stands
+    mesh.there = None  # the peer is unreachable, so its last response still applies
     mesh.here = {A: 8, B: 3}
     assert Lag(3, 500) == await mesh.look()
-    mesh.there = {A: 8, B: 9}  # and what it has beyond is no lag of its own
+    mesh.there = {A: 8, B: 9}  # events that only the peer has do not reduce its lag
     assert Lag(0, 0) == await mesh.look()
 
 
@@ -54,14 +54,15 @@ async def test_a_peer_that_never_answered_has_no_lag_that_is_known_until_it_is_d
     mesh.lags.lost("p", heard_s=mesh.now_s)
     mesh.here = {A: 2}
     assert await mesh.look() is None
-    assert {"p": Lag(2, 0)} == mesh.lags.of_peers({"p"}, dead={"p"})  # it can have none of what came since
+    assert {"p": Lag(2, 0)} == mesh.lags.of_peers({"p"}, dead={"p"})  # a dead peer cannot have received any later event
 
 
 async def test_a_dead_peer_lacks_at_least_what_came_since_it_was_heard() -> None:
     mesh = Mesh()
     mesh.here = mesh.there = {A: 5}
     await mesh.look()
-    mesh.there, mesh.here, mesh.now_s = None, {A: 90}, 1_000.0  # nobody looked for long, and it got them all
+    # There was no poll for a long time, during which the peer may have received everything.
+    mesh.there, mesh.here, mesh.now_s = None, {A: 90}, 1_000.0
     mesh.lags.lost("p", heard_s=999.0)
     mesh.here = {A: 93}
     await mesh.look()
@@ -90,7 +91,7 @@ async def test_an_answer_that_is_none_changes_nothing(answer: bytes) -> None:
 
 
 async def test_what_a_peer_said_before_does_not_count_where_its_word_is_needed_now() -> None:
-    """It may have come back without its disk since."""
+    """The peer may have lost its disk since its last response."""
     mesh = Mesh()
     mesh.here, mesh.there = {A: 5}, {A: 5}
     assert {"p": 0} == await mesh.lags.asked()

@@ -1,4 +1,4 @@
-"""What a node's settings become in its gossip agent."""
+"""How a node's settings configure its gossip agent."""
 
 import asyncio
 import dataclasses
@@ -65,7 +65,7 @@ async def test_node_announces_itself_again_if_a_peer_expects_an_earlier_run(tmp_
     node.link_down("b", CloseReason.UNEXPECTED_PEER, heard_ns=1)
     assert 2 == node.members({})[0].incarnation
     await node.aclose()
-    node.link_down("b", CloseReason.UNEXPECTED_PEER, heard_ns=1)  # nobody is told any more
+    node.link_down("b", CloseReason.UNEXPECTED_PEER, heard_ns=1)  # a closed node reports nothing
 
 
 async def test_agents_of_serf_are_not_counted_as_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

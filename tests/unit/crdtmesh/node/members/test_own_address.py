@@ -1,4 +1,4 @@
-"""Where a node is found when its machine gets another address."""
+"""Which address a node advertises after its machine's address changes."""
 
 import ipaddress
 from pathlib import Path

@@ -23,7 +23,7 @@ def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def offered(folder: Path) -> list[str]:
-    """What the next run tries."""
+    """Returns the endpoints that the next run tries."""
     found: list[str] = []
     peers = RememberedPeers(NodeFiles(folder))
     await peers.start(OURS, lambda endpoint: found.append(str(endpoint)))
@@ -104,7 +104,7 @@ def test_write_in_flight_does_not_outlive_the_leave(tmp_path: Path, monkeypatch:
         await peers.forget()
 
     monkeypatch.setattr("os.fsync", slow_sync)
-    asyncio.run(leave())  # waits for the thread that writes, too
+    asyncio.run(leave())  # also waits for the writer thread
 
     assert [] == list(tmp_path.iterdir())
 

@@ -1,4 +1,4 @@
-"""What a stopping node may take from bounded counters goes to a node that runs on."""
+"""A stopping node transfers its rights in bounded counters to a node that keeps running."""
 
 from __future__ import annotations
 

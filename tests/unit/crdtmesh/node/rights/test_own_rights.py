@@ -1,4 +1,4 @@
-"""Rights of a bounded counter after a restart: the next run has them, and of two copies of a directory only one."""
+"""A node recovers its rights in a bounded counter after a restart. Of two copies of its directory, only one does."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ def enlist(engine: Engine, *names: str) -> None:
 
 
 def leave_behind(engine: Engine, replica_id: str, amount: int) -> None:
-    """An earlier run ended with these rights."""
+    """Leaves these rights with an earlier run of the node."""
     change(engine, KEY, "increment", amount)
     engine.replica.update(KEY, [Operation("transfer", (replica_id, amount))], ticket=None, wall_ms=1_000)
     engine.wake()
 
 
 async def take(engine: Engine, earlier: list[str]) -> int:
-    """Counters whose rights a node that has begun its next run gets back."""
+    """Reclaims the rights of earlier runs, and returns the number of counters affected."""
     return await take_back(engine, PendingCalls(engine), earlier)
 
 
 async def counted(engine: Engine) -> None:
-    """Returns when a node counts in majorities: after some messages between it and the others."""
+    """Waits until a node counts toward quorum, which takes a few messages."""
     for _ in range(100_000):
         if engine.replica.is_reconciled:
             return
@@ -53,7 +53,7 @@ async def counted(engine: Engine) -> None:
 
 
 class Shuffled:
-    """Messages of all links arrive in random order; those of one link stay in theirs."""
+    """Delivers messages in random order across links, and in order within each link."""
 
     def __init__(self, seed: int) -> None:
         self._rng = random.Random(seed)
@@ -104,7 +104,7 @@ async def test_of_two_copies_that_try_at_once_exactly_one_has_the_rights(seed: i
 
 
 async def has_rights(engine: Engine, amount: int) -> None:
-    """Returns when a node knows the counter, and may take so much from it."""
+    """Waits until a node knows the counter and has this amount of rights."""
     async with asyncio.timeout(30):
         while True:
             entry = engine.replica.read(KEY)
@@ -115,7 +115,7 @@ async def has_rights(engine: Engine, amount: int) -> None:
 
 
 def asks(engine: Engine, earlier: list[str]) -> None:
-    """Has an engine ask for rights that an update lacks, as its node does."""
+    """Makes an engine request the rights that an update lacks, as a real node does."""
     requests = RightsRequests(engine, OwnRights(earlier, engine), wall_ms=lambda: 1_000)
     engine.hooks.changed = requests.changed
     engine.hooks.rights_wanted = requests.ask
@@ -173,7 +173,7 @@ async def test_a_run_that_never_started_pushes_no_other_one_off_the_list(tmp_pat
     forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
     assert [FIRST] == begin_run(NodeFiles(tmp_path), own)
 
-    change(engine, KEY, "increment", 1)  # a client was quicker than the end of the start
+    change(engine, KEY, "increment", 1)  # a client updates before the start has finished
     forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
     assert [FIRST, own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))
 

@@ -1,4 +1,4 @@
-"""The HTTP port believes the authority of now, not that of its start."""
+"""The HTTP port trusts the current certificate authority, not the one from startup."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def issue(authority: Authority, role: Role, name: str, path: Path) -> Path:
 
 
 def is_let_in(certificate: Path, server: ssl.SSLContext) -> bool:
-    """Whether a handshake ends well, in memory."""
+    """Returns whether an in-memory TLS handshake succeeds."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""Whom a node may have a link to yet, by what both say of their meshes."""
+"""Which peers a node may link to, based on the bootstrap status of both."""
 
 from pathlib import Path
 from types import SimpleNamespace

@@ -39,7 +39,7 @@ async def mesh(*names: str) -> dict[str, Engine]:
 
 
 async def agree(nodes: dict[str, Engine], *names: str) -> None:
-    """Returns when all have this voter list, and count."""
+    """Waits until all nodes have this voter list and count toward quorum."""
     async with asyncio.timeout(60):
         while not all(  # noqa: ASYNC110 - a list changes without a word
             each.replica.voter_list().voters == names and each.replica.is_reconciled for each in nodes.values()
@@ -48,7 +48,7 @@ async def agree(nodes: dict[str, Engine], *names: str) -> None:
 
 
 def separate(nodes: dict[str, Engine], one: str) -> None:
-    """Cuts a node off."""
+    """Partitions one node from the others."""
     for name, engine in nodes.items():
         if name != one:
             engine.peer_down(one)

@@ -163,7 +163,10 @@ def test_removal_deletes_a_node_from_all_voter_lists() -> None:
 
 
 def test_node_that_removes_the_last_voter_replaces_it() -> None:
-    """As after a backup of a mesh that is gone was restored under another name: nobody could be a voter any more."""
+    """This happens if a backup of a lost mesh is restored under another name.
+
+    Otherwise no node could become a voter.
+    """
     replica = _founder()
     Voters("a", replica, wall_ms=lambda: 0).caught_up("shops")
     voters = Voters("b", replica, wall_ms=lambda: 0)

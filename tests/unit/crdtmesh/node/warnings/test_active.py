@@ -1,4 +1,4 @@
-"""How long a warning is shown that nobody takes back."""
+"""How long a warning stays active if it is never cleared."""
 
 from crdtmesh.node.warnings.active import WARNINGS_MAX, RecentWarnings
 from crdtmesh.node.warnings.table import SHOWN_FOR_A_MINUTE

@@ -1,4 +1,4 @@
-"""What an operator hears of a node that finds nobody."""
+"""The warnings of a node that finds no peers."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What an operator is told of the members."""
+"""The warnings about members."""
 
 import pytest
 
@@ -24,7 +24,8 @@ def agent_of(name: str, cluster: str, *join: gossip.Endpoint) -> gossip.Agent:
 async def test_an_operator_is_told_of_a_node_elsewhere_that_announces_loopback() -> None:
     async with agent_of("n1", "home") as agent:
         warnings = MemberWarnings("n1", agent, cluster="home", tagged=cluster_hash("home"))
-        for source in ("198.51.100.1", "127.0.0.1"):  # the second one is here, where the address is right
+        # The second source is this machine, for which the address is correct.
+        for source in ("198.51.100.1", "127.0.0.1"):
             rejected = gossip.PacketRejected(
                 gossip.RejectReason.LOOPBACK, gossip.Endpoint(source, 7946), "'n2' announces 127.0.0.1:7946"
             )

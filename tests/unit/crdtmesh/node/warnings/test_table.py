@@ -1,4 +1,4 @@
-"""Whoever finds a condition gives the facts that its warning has words for."""
+"""Every place that raises a warning supplies the fields that its message template needs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ REPORTING = {"says", "note", "_warn"}
 
 
 def told(source: str) -> Iterator[tuple[str, set[str]]]:
-    """The rows that are told of, by `Condition.ROW.says(...)` or `note(Condition.ROW, ...)`, and the facts."""
+    """Yields each warning that `Condition.ROW.says(...)` or `note(Condition.ROW, ...)` raises, with its fields."""
     for call in ast.walk(ast.parse(source)):
         if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr in REPORTING:
             row = call.func.value if call.func.attr == "says" else call.args[0]
@@ -24,7 +24,7 @@ def told(source: str) -> Iterator[tuple[str, set[str]]]:
 
 def test_each_condition_is_told_with_its_facts() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
-    # Of several, one is chosen by the caller, who gives the facts of all.
+    # For these warnings, the caller picks one of several and passes the fields of all of them.
     chosen = {"OLD_VOTER", "OLD_AND_FORGETFUL", "OLD_AND_IDLE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
     chosen |= {"OLD_AND_UNFENCED", "WORK_STUCK", "WORK_WITHOUT_HOST"}
     assert {row.name for row in Condition} == {name for name, _ in found} | chosen

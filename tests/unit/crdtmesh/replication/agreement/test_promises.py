@@ -1,4 +1,4 @@
-"""Promises of one voter, and how many it keeps."""
+"""A voter's promises, and the limit on their number."""
 
 from crdtmesh.persistence.base import Record, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
@@ -14,7 +14,7 @@ def promises(rows: list[Record], *, most: int = 100) -> Promises:
 
 
 def loaded(rows: list[Record]) -> Promises:
-    """What the next run knows."""
+    """Loads the promises from these rows, as the next run would."""
     disk: dict[bytes, bytes] = {}
     for row in rows:
         assert isinstance(row, StateRecord)

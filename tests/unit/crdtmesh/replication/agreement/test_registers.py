@@ -1,4 +1,4 @@
-"""What a node reads of the values of registers."""
+"""How a node reads the values of registers."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ def test_write_is_preempted_if_only_an_unreachable_voter_could_break_the_tie() -
     cut(mesh, "b", "ac")
     mesh.prepare("b", PRICE, ticket="second")
     mesh.drain()
-    mesh.advance(LEVEL_TIMEOUT_NS / SECOND_NS)  # b has given up
+    mesh.advance(LEVEL_TIMEOUT_NS / SECOND_NS)  # b has timed out
     mesh.drain()
     for peer in "ac":
         mesh.connect(peer, "b")

@@ -1,4 +1,4 @@
-"""When a difference is worth a repair."""
+"""The grace period that decides when a difference between replicas is repaired."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def kinds(sent: list[SendTo]) -> list[str]:
     return [kind_of(message).name for message in sent]
 
 
-# --- the grace
+# --- the grace period
 
 
 def measured(*trips_ms: int, peer: str = "b", grace: Grace | None = None) -> Grace:
@@ -56,7 +56,7 @@ def test_only_the_first_response_to_a_request_is_measured() -> None:
     assert 300 * MS == grace.ns
 
 
-# --- what has settled
+# --- settled events
 
 
 def test_event_counts_as_old_one_grace_period_after_it_was_first_sampled() -> None:
@@ -92,7 +92,7 @@ def test_busy_shard_has_old_events_and_keeps_few_samples() -> None:
 
 
 def all_but(mesh: Mesh, source: str, lost: str) -> None:
-    """Syncs a node and delivers what it sends, except to one."""
+    """Syncs a node and delivers its messages, except those to `lost`."""
     mesh[source].sync(now_ns=mesh.now_ns)
     for message in mesh.take_sent(source):
         if message.peer != lost:
@@ -100,7 +100,7 @@ def all_but(mesh: Mesh, source: str, lost: str) -> None:
 
 
 def mesh_of_three() -> Mesh:
-    """Links of long standing between three nodes that agree."""
+    """Returns three converged nodes whose links have been up for a while."""
     mesh = Mesh("abc")
     mesh.connect_all()
     mesh.update("a", LIST, add("first"))
@@ -112,7 +112,7 @@ def mesh_of_three() -> Mesh:
 
 
 def sent_by_repair(mesh: Mesh) -> list[str]:
-    """Delivers all until nothing moves; the kinds of the messages."""
+    """Delivers messages until the mesh is quiet, and returns their kinds."""
     seen: list[str] = []
     while True:
         before = len(seen)
@@ -128,7 +128,7 @@ def sent_by_repair(mesh: Mesh) -> list[str]:
 def test_push_in_flight_is_not_repaired() -> None:
     mesh = mesh_of_three()
     for turn in range(20):
-        # Each round meets updates that two of three have, and one of three.
+        # Each round sees updates that two of the three nodes have, and updates that only one has.
         mesh.now_ns += SECOND_NS
         mesh.update("a", LIST, add(turn))
         mesh["a"].sync(now_ns=mesh.now_ns)

@@ -1,4 +1,4 @@
-"""What is too large to be repaired in one message still arrives: with its whole shard, in one step."""
+"""An entry that is too large for one repair message still arrives, through an atomic shard transfer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TOTAL = EntryKey("shop", "{orders}/total", "PNCounter")
 
 
 def grown_apart(names: str) -> Mesh:
-    """Each of these has brought one entry to its hard limit without the others."""
+    """Returns a mesh in which each node has independently grown the same entry to its hard limit."""
     mesh = Mesh(names)
     for name in names:
         for number in range(ENTRY_BYTES_MAX // ELEMENT_BYTES - 1):
@@ -107,7 +107,7 @@ def test_rewritten_large_value_reaches_peers_by_push_repair_and_shard_transfer()
     mesh.connect_all()
     mesh.settle()
     assert mesh.value("c", key) in (b"a" * LARGE_BYTES, b"b" * LARGE_BYTES)
-    # Both writes are there; the next one takes the place of the two.
+    # Both writes have arrived, and the next write replaces both.
     mesh.update("c", key, Operation("set", (b"c" * LARGE_BYTES,)))
     mesh.settle()
     assert [b"c" * LARGE_BYTES] * 3 == mesh.values(key)

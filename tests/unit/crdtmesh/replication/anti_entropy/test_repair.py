@@ -1,4 +1,4 @@
-"""What several replicas promise each other: pushes, repair, and the rules that decide correctness."""
+"""Replication between several replicas: pushes, repair, and the rules that correctness depends on."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def test_new_link_is_repaired_both_ways_within_two_round_trips() -> None:
         seen.append(kinds(sent))
         for message in sent:
             mesh.deliver(source, message)
-    # One system has all its 16 shards to repair, the other one.
+    # One system has all 16 shards to repair, and the other system has one.
     assert [["DIGEST"], ["VECTORS", "VECTORS"], ["REPAIR"] * 17, ["REPAIR"] * 17] == seen
     assert mesh.agree()
     assert [] == pushes(mesh, "a")
@@ -227,7 +227,7 @@ def test_large_repair_comes_in_chunks_that_are_acknowledged() -> None:
 
 
 def test_chunk_is_valid_on_its_own_when_the_rest_is_lost() -> None:
-    """Rule B: a part of the keys must not bring the context of all."""
+    """A chunk with some of the keys must not carry the context of all keys."""
     mesh = Mesh("ab")
     for number in range(60):
         mesh.update("a", EntryKey("shop", f"k{number:02}", "ORSet"), add("x" * 60_000), add("y"))
@@ -245,9 +245,9 @@ def test_chunk_is_valid_on_its_own_when_the_rest_is_lost() -> None:
 
 
 def test_event_that_is_known_but_not_applied_is_still_repaired() -> None:
-    """The minimal example of the protocol: x1, replaced by x2, replaced by x3; the second delta is lost.
+    """The protocol's minimal example: x1 is replaced by x2, which is replaced by x3, and the second delta is lost.
 
-    B's context is complete without it, its store holds x3 and x1. Only E tells that something is missing.
+    B's context is complete without that delta, and its store holds x3 and x1. Only the applied set shows the gap.
     """
     mesh = connected("ab")
     mesh.push_whole("a")
@@ -290,7 +290,7 @@ def test_repair_does_not_claim_what_its_sender_knows_but_never_applied() -> None
 
 
 def test_repair_drops_elements_that_were_superseded_long_ago() -> None:
-    """The superseded dot is one that both have applied; only `base` speaks for it."""
+    """Both sides have applied the superseded dot, so only the repair's `base` covers it."""
     mesh = connected("ab")
     mesh.update("a", LIST, add("milk"))
     mesh.drain()
@@ -372,7 +372,7 @@ TWO = EntryKey("shop", "{both}two", "ORSet")
 
 
 def both(mesh: Mesh, name: str, elements: tuple[str, str] = ("left", "right")) -> bytes:
-    """A push from a replica of its own, whose one event adds an element to two sets."""
+    """Returns a push from a new replica, with one event that adds an element to each of two sets."""
     shard = Shard("shop", HybridClock(mesh.rng.randbytes(16)))
     parts = []
     first = shard.mutation.next
@@ -388,7 +388,7 @@ def test_event_of_several_keys_is_repaired_in_one_message() -> None:
     mesh = Mesh("abx")
     mesh.connect("a", "x")
     mesh["a"].replica.receive(both(mesh, "x"), "x", now_ns=0, wall_ms=mesh.wall_ms)
-    # So much between the two keys that they would not share a chunk by themselves.
+    # Put enough data between the two keys that they would normally be in different chunks.
     for number in range(30):
         mesh.update("a", EntryKey("shop", f"big{number}", "ORSet"), add("x" * 60_000))
     mesh["a"].sync()
@@ -402,7 +402,7 @@ def test_event_of_several_keys_is_repaired_in_one_message() -> None:
                 has_one, has_two = (mesh.value("b", key) is not None for key in (ONE, TWO))
                 assert has_one == has_two
     assert ("left",) == mesh.value("b", ONE)
-    # What came by repair is passed on as one event too.
+    # An event that arrived by repair is also forwarded as one event.
     assert 1 == len(mesh.shard("b", ONE).spans)
 
 

@@ -1,4 +1,4 @@
-"""What a repair sends of a large entry: its difference, whatever its size."""
+"""A repair sends only the difference of an entry, however large the entry is."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def nested_add(key: str, element: int | str) -> Operation:
 
 
 def bytes_of_repair(mesh: Mesh) -> int:
-    """Connects a and b, has them repair each other, and counts the bytes of the entries and of what goes with them."""
+    """Links a and b, lets them repair each other, and returns the bytes of the entries and their metadata."""
     mesh.connect("a", "b")
     size = 0
     for _ in range(6):

@@ -1,4 +1,4 @@
-"""Vectors are told as changes where both sides remember the last one, and whole where one of them does not."""
+"""Vectors are sent as deltas if both sides remember the previous vector, and in full otherwise."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAMES = "abcdefghij"
 
 
 def meshed() -> Mesh:
-    """Ten nodes that all wrote to one shard, of which a and b have told each other their vectors once."""
+    """Returns ten nodes that all wrote to one shard. Nodes a and b have exchanged their vectors once."""
     mesh = Mesh(NAMES)
     mesh.connect_all()
     for name in NAMES:
@@ -29,7 +29,7 @@ def meshed() -> Mesh:
 
 
 def asked(mesh: Mesh) -> SendTo:
-    """Has an update of a be on its way while a asks b, and delivers all; the VECTORS of b."""
+    """Runs a repair round from a to b while an update is in flight, and returns b's VECTORS message."""
     mesh.update("a", LIST, add(mesh.now_ns))
     mesh.drain()
     mesh.update("b", LIST, add(mesh.now_ns))

@@ -1,4 +1,4 @@
-"""What a replica tells of one key."""
+"""A replica's explanation of one key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a peer knows of a key, asked for over the link."""
+"""Requesting a peer's explanation of a key over the link."""
 
 from __future__ import annotations
 

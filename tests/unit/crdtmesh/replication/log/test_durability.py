@@ -1,4 +1,4 @@
-"""Durability modes: what waits for the disk, what does not, and when it is written after all."""
+"""Durability modes: which writes wait for the disk, and when deferred writes are flushed."""
 
 from __future__ import annotations
 

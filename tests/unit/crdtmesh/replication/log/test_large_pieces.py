@@ -1,4 +1,4 @@
-"""Large documents on disk: what a checkpoint writes of them, and that all of it comes back."""
+"""Large documents on disk: a checkpoint writes only the changed pieces, and a restart loads all of them."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_small_edit_of_a_large_document_keeps_the_checkpoint_small() -> None:
     assert value == mesh.value("a", KEY)
     mesh.update("a", KEY, word(30))
     assert written(mesh) < 2_000
-    assert 20 == len(pieces(mesh))  # each picture is two
+    assert 20 == len(pieces(mesh))  # each picture has two pieces
 
 
 def test_document_with_only_large_pieces_survives_a_restart() -> None:

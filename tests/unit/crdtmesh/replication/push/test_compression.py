@@ -1,4 +1,4 @@
-"""Small pushes travel as what differs from earlier ones; what is missing to read them is asked for, never guessed."""
+"""Small pushes are sent as deltas against a reference push. A missing reference is requested, never guessed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, 
 
 
 def connected(names: str = "ab") -> Mesh:
-    """Links between nodes of which `a` has made two updates: from there on each supersedes the one before."""
+    """Returns linked nodes after two updates at `a`, so that each further update supersedes the previous one."""
     mesh = Mesh(names)
     mesh.connect_all()
     mesh.drain()
@@ -31,7 +31,7 @@ def connected(names: str = "ab") -> Mesh:
 
 
 def push(mesh: Mesh, key: EntryKey = STOCK, operation: Operation | None = None) -> list[SendTo]:
-    """An update of node `a`, and what it sends, which is not delivered."""
+    """Updates node `a` and returns its messages without delivering them."""
     mesh.update("a", key, operation or increment())
     mesh["a"].sync()
     return mesh.take_sent("a")
@@ -79,7 +79,8 @@ def test_push_whose_reference_was_lost_is_repaired_and_not_guessed() -> None:
     mesh = connected()
     deliver(mesh, push(mesh, LIST, add("milk")))
     push(mesh, PRICE, Operation("set", (1,)))
-    push(mesh, PRICE, Operation("set", (2,)))  # supersedes one, so it has another shape, and is a model too
+    # This push supersedes a dot, so it has another shape and becomes a reference too.
+    push(mesh, PRICE, Operation("set", (2,)))
     (message,) = push(mesh, PRICE, Operation("set", (3,)))
     deliver(mesh, [message])
     mesh["b"].sync()
@@ -137,7 +138,7 @@ def test_restarted_peer_gets_the_references_again() -> None:
 
 
 def test_both_sides_evict_the_same_references() -> None:
-    """Updates of more shapes than are kept, some of them now and then: none ever lacks its model."""
+    """Uses more push shapes than the cache holds, some of them rarely. No push may ever lack its reference."""
     mesh = connected()
     for turn in range(4 * REFERENCES_MAX):
         deliver(mesh, push(mesh, LIST, add("often")) if turn % 3 else [])
@@ -158,12 +159,12 @@ def test_large_push_is_neither_compressed_nor_used_as_a_reference() -> None:
 
 
 def whole(*items: object) -> bytes:
-    """A push with such a body, as far as compression looks at it."""
+    """Builds a push with this body, valid only as far as compression inspects it."""
     return wire.header(wire.Kind.PUSH, 16, "shop") + pack_scalar([*range(100), *items])
 
 
 def through(*messages: bytes) -> list[bytes | None]:
-    """Messages that were described, sent to one peer, and restored."""
+    """Compresses messages for one peer, and returns them decompressed."""
     compressor, incoming = Compressor(), Incoming()
     compressor.begin("b")
     restored = []

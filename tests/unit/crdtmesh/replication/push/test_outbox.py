@@ -1,4 +1,4 @@
-"""Updates of one key within a group travel joined; what a receiver counts as applied is what it got."""
+"""Updates of one key in a commit group are coalesced, and a receiver marks as applied only what it received."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def connected() -> Mesh:
 
 
 def pushed(mesh: Mesh) -> list[Event]:
-    """Syncs node `a` and gives the events of its one push, which is delivered too."""
+    """Syncs node `a`, delivers its only push, and returns that push's events."""
     mesh["a"].sync()
     (message,) = mesh.take_sent("a")
     mesh.deliver("a", message)
@@ -66,7 +66,7 @@ def test_interleaved_updates_of_several_keys_are_coalesced_per_key() -> None:
 
 
 def test_lost_coalesced_event_is_not_counted_as_applied() -> None:
-    """Its dots lie between those of another key: what came of the run is that key's alone."""
+    """The lost event's dots are interleaved with those of another key, and only that key's dots have arrived."""
     mesh = connected()
     for _ in range(3):
         mesh.update("a", STOCK, increment())
@@ -89,7 +89,7 @@ def test_lost_coalesced_event_is_not_counted_as_applied() -> None:
 
 
 def _moved(event: Event, shard: Shard) -> tuple[KeyDelta, ...]:
-    """The parts of an event with dots of another shard's table; both know one replica id, which came first."""
+    """Re-encodes an event's parts for another shard's replica table. Both tables start with the same replica id."""
     push = messages.encode_push(event.parts[0].delta.context.table, 0, [(0, [event])])
     ((_, (moved,)),) = messages.decode(push, shard.table, messages.read_push).sections
     return moved.parts
@@ -107,7 +107,7 @@ def test_coalesced_events_survive_a_restart() -> None:
 
 
 def test_updates_are_not_coalesced_across_a_change_of_replica_id() -> None:
-    """Joined they were a row of the log that no restart could read."""
+    """Coalescing them used to produce a log row that a restart could not read."""
     mesh = connected()
     mesh.update("a", STOCK, increment())
     mesh["a"].replica.renew_replica_id(b"another one, 16b")
@@ -174,13 +174,13 @@ def test_event_larger_than_a_frame_is_encoded_once(monkeypatch: pytest.MonkeyPat
     assert [1] == encoded
 
 
-# --- pushes that follow others soon
+# --- batching of pushes in quick succession
 
 MILLISECOND_S = 0.001
 
 
 def gathering() -> Mesh:
-    """Two nodes that hold pushes back for 5 ms after others have left; none has for a second."""
+    """Returns two idle nodes that hold back further pushes for 5 ms after sending one."""
     mesh = Mesh("ab", options=replace(ONE_SHARD, push_batch_ns=5_000_000))
     mesh.connect_all()
     mesh.enlist("a", "b")

@@ -1,4 +1,4 @@
-"""Updates that are passed on from neighbour to neighbour: each crosses a link once, and none is left behind."""
+"""Updates forwarded from neighbour to neighbour cross each link once, and reach every node."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OTHER = EntryKey("shop", "other", "PNCounter")
 
 
 def quiet(names: str, options: ReplicationOptions) -> Mesh:
-    """A mesh that has linked, and held the rounds that follow."""
+    """Returns a linked mesh whose initial anti-entropy rounds have finished."""
     mesh = connected(names, options)
     for _ in range(10):
         mesh.advance()
@@ -45,7 +45,7 @@ def chain(*names: str) -> Mesh:
 
 
 def passed(mesh: Mesh) -> Counter[tuple[str, str]]:
-    """Delivers until nothing moves; the links that pushes went over."""
+    """Delivers messages until the mesh is quiet, and counts the pushes per link."""
     return Counter((name, message.peer) for name, message in mesh.drain() if kind_of(message) is messages.Kind.PUSH)
 
 
@@ -123,7 +123,7 @@ def test_events_that_a_dead_neighbour_did_not_forward_are_repaired() -> None:
 
 
 def test_updates_that_return_coalesced_raise_no_forgery_alarm() -> None:
-    """Around a ring, since one of two neighbours did not get them from where they come."""
+    """The updates travel around a ring, because one of the two neighbours did not get them from their origin."""
     mesh = chain("a", "b", "c", "d")
     mesh.connect("d", "a")
     passed(mesh)
@@ -169,7 +169,7 @@ def test_new_update_is_not_mistaken_for_a_duplicate_after_many_replica_ids() -> 
         mesh["a"].replica.renew_replica_id(mesh.rng.randbytes(16))
         mesh.update("a", STOCK, increment())
         mesh["a"].sync()
-    for key in (STOCK, OTHER, STOCK):  # those of one key are joined, and so the first to be looked at
+    for key in (STOCK, OTHER, STOCK):  # the updates of one key are coalesced, so they are checked first
         mesh.update("a", key, increment())
     mesh.advance(1)
     passed(mesh)
@@ -227,7 +227,7 @@ def test_stopping_node_forwards_its_batch_immediately() -> None:
 
 
 def test_events_of_a_failed_commit_are_not_forwarded() -> None:
-    """Nor is it waited for: seed 10 stood still, since the time to pass it on was over."""
+    """They are not waited for either. Seed 10 hung because their forwarding deadline had passed."""
     mesh = quiet("ab", TREE)
     replica = mesh["a"].replica
     for _ in range(2):

@@ -14,12 +14,12 @@ LATER = Ballot(9, bytes(16))
 
 
 def agreed(person: str, **tags: int) -> Operation:
-    """A write as an activation makes it."""
+    """Returns a write in the form that an activation produces."""
     return Operation("set", (["url", person.encode(), {**tags, STAMPS_TAG: LATER.encode() + bytes(8)}],))
 
 
 def named(status: BootstrapStatus) -> tuple[int, str]:
-    """How long a node was alone, and its name."""
+    """Returns a status's step (how long the node was alone) and its first voter's name."""
     return status.step, status.first_voter.partition(".")[0]
 
 
@@ -67,7 +67,7 @@ def test_node_with_a_failed_disk_stops_recording_its_age() -> None:
     assert isinstance(group, Persist)
     replica.persist_failed(group.seq, "disk full")
 
-    for _ in range(3):  # it would raise, and its driver would stop
+    for _ in range(3):  # the failure would be an exception, which stops the driver
         mesh.advance(1)
 
     assert (0, "a") == named(replica.bootstrap.status())
@@ -90,7 +90,7 @@ def test_yielding_node_keeps_its_values_without_ballots_and_becomes_new() -> Non
     mesh.update("a", SEAT, agreed("bert", **{UNTIL_TAG: 10**15}))
     mesh.update("a", SEAT._replace(key="plain"), Operation("set", ("x",)))
     mesh.drain()
-    mesh.restart("a")  # rows that nobody has looked at are found as well
+    mesh.restart("a")  # rows that have not been decoded yet are found too
     assert mesh.shard("a", SEAT).entries.packed(0) is not None
     replica = mesh["a"].replica
 

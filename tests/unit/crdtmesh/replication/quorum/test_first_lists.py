@@ -1,4 +1,4 @@
-"""The first voter list: new nodes bootstrap a mesh at once, but not without one that they have met."""
+"""The first voter list: new nodes bootstrap immediately, unless they have already met an existing mesh."""
 
 import pytest
 
@@ -17,11 +17,11 @@ def start(mesh: Mesh, *names: str) -> None:
         if name not in mesh.nodes:
             mesh.nodes[name] = type(mesh["a"])(name, mesh.new_replica(name))
         mesh.update(name, voters_key("_mesh"), add(name))
-        mesh[name].sync()  # nobody is there to be told
+        mesh[name].sync()  # there is no peer to send it to
 
 
 def started(names: str) -> Mesh:
-    """New nodes of a mesh that is to have three."""
+    """Returns new nodes of a mesh that expects three nodes."""
     mesh = Mesh(names, options=ReplicationOptions(expected_nodes=3))
     start(mesh, *names)
     return mesh
@@ -34,7 +34,7 @@ def link(mesh: Mesh, left: str, right: str) -> None:
 
 
 def tell(mesh: Mesh) -> None:
-    """New links bring what nodes are asked for at once; all else is lost."""
+    """Delivers only the messages that a new link exchanges immediately, and drops all others."""
     for _ in range(2):
         for name, node in mesh.nodes.items():
             node.sync(now_ns=mesh.now_ns)
@@ -52,7 +52,7 @@ def acknowledges(mesh: Mesh, name: str) -> bool:
 
 
 def joined_too_early() -> Mesh:
-    """d and e have had links to a, b and c, and know nothing of their list."""
+    """Returns a mesh in which d and e have had links to a, b and c, but do not know their voter list."""
     mesh = started("abc")
     mesh.connect_all()
     work(mesh)
@@ -93,7 +93,7 @@ def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None
     assert all(acknowledges(mesh, name) for name in "de")
 
     assert ("a", "b", "c") == mesh.value("e", NON_VOTERS_KEY)
-    link(mesh, "de", "abc")  # they are back all the same
+    link(mesh, "de", "abc")  # they rejoin anyway
     work(mesh)
     for name in "abc":
         Voters(name, mesh[name].replica, wall_ms=lambda: mesh.wall_ms).changed("_mesh")
@@ -131,7 +131,7 @@ def test_new_nodes_wait_for_the_last_voter_of_a_mesh_that_got_smaller() -> None:
     link(mesh, "d", "e")
     link(mesh, "a", "de")
     tell(mesh)
-    for _ in range(20):  # a's list arrives, but neither its value nor its word for it
+    for _ in range(20):  # a's list arrives, but neither its value nor its catch-up confirmation
         for name, node in mesh.nodes.items():
             node.sync(now_ns=mesh.now_ns)
             for message in mesh.take_sent(name):

@@ -1,4 +1,4 @@
-"""Reads at a level, and which nodes may be counted after a start."""
+"""Reads at a consistency level, and which nodes count toward quorum after a start."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.unit.crdtmesh.replication.quorum.test_writes import cut, told, voting
 
 
 def lose_pushes(mesh: Mesh, name: str) -> None:
-    """Syncs a node; what it would send is lost."""
+    """Syncs a node and drops its outgoing messages."""
     mesh[name].sync()
     mesh.take_sent(name)
 
@@ -55,7 +55,7 @@ def test_request_dropped_while_the_voter_list_grew_is_repeated(monkeypatch: pyte
     deliver = mesh.deliver
 
     def drop_questions(source: str, message: SendTo) -> None:
-        """As voters do that know neither the system nor the list."""
+        """Drops read requests, as voters that know neither the system nor the list do."""
         if kind_of(message) != messages.Kind.READ:
             deliver(source, message)
 
@@ -75,7 +75,7 @@ def test_stale_voter_is_repaired_before_the_answer() -> None:
     mesh.update("a", LIST, add("milk"))
     lose_pushes(mesh, "a")
     mesh.read_at("a", LIST, level="all", ticket="read")
-    for name in "abc":  # the question, and what the voters have
+    for name in "abc":  # the request, and the voters' responses
         mesh[name].sync()
         for message in mesh.take_sent(name):
             mesh.deliver(name, message)
@@ -209,7 +209,7 @@ def test_lost_read_request_is_repeated_and_widened() -> None:
 
 
 def test_voter_is_not_counted_until_its_events_of_the_entry_are_applied() -> None:
-    """What a voter has counts only once it is here: without its REPAIR, HAS is worth nothing."""
+    """A voter counts only once its data has arrived. Its HAS response is useless without its REPAIR."""
     mesh = voting("ab")
     mesh.update("b", LIST, add("milk"))
     lose_pushes(mesh, "b")
@@ -225,7 +225,7 @@ def test_voter_is_not_counted_until_its_events_of_the_entry_are_applied() -> Non
     assert [] == told(mesh, "a", "read")
 
 
-# --- who may be counted
+# --- which nodes count toward quorum
 
 
 def test_node_reconciles_with_the_first_peer_that_it_meets() -> None:
@@ -285,7 +285,7 @@ def test_node_that_lost_its_disk_reconciles_with_enough_others_to_meet_every_maj
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
     mesh.drain()
     assert ["write"] == mesh["a"].committed
-    # b had the other copy. What c has is not enough for it to speak for the majority that it was part of.
+    # b had the other copy. Catching up with c alone is not enough for b to rejoin the majority.
     mesh.restart("b", keep_disk=False)
     mesh.connect("b", "c")
     for _ in range(5):
@@ -302,7 +302,7 @@ def test_node_that_lost_its_disk_reconciles_with_enough_others_to_meet_every_maj
 
 
 def test_node_that_crashes_while_it_catches_up_on_an_empty_disk_still_has_to_meet_every_majority() -> None:
-    """Data of its own does not say that it has all that it ever confirmed."""
+    """Having some data does not prove that the node has everything that it ever confirmed."""
     mesh = voting("abc")
     cut(mesh, "ab", "c")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
@@ -357,7 +357,7 @@ def listed(mesh: Mesh, name: str, prefix: str) -> list[str]:
 
 
 def range_read(mesh: Mesh, name: str, prefix: str, *, level: str) -> list[Event]:
-    """Reads all keys that begin so; the events of its tickets."""
+    """Reads all keys with this prefix, and returns the events of the read's tickets."""
     numbers = itertools.count()
     tickets = mesh[name].replica.read_range_at(
         "shop",

@@ -1,4 +1,4 @@
-"""Handover before a removal from the voter list: whoever asks for one is told how it ended."""
+"""Voter handoff before a removal from the voter list: the requester always gets an outcome."""
 
 from crdtmesh.replication.options import SECOND_NS
 from crdtmesh.replication.outputs import LevelTimeout

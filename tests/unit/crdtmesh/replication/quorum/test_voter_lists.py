@@ -19,7 +19,7 @@ from tests.unit.crdtmesh.replication.quorum.test_writes import cut, told, voting
 
 
 def work(mesh: Mesh) -> None:
-    """Lets some seconds pass; not all nodes need be linked."""
+    """Runs the mesh for a few seconds. Some nodes may be unlinked."""
     for _ in range(6):
         mesh.drain()
         mesh.advance(0.6)
@@ -27,7 +27,7 @@ def work(mesh: Mesh) -> None:
 
 
 def join(mesh: Mesh, *names: str) -> None:
-    """Has nodes put themselves on the list, as they do once they have met another one."""
+    """Registers nodes on the voter list, as they do once they have met a peer."""
     for name in names:
         mesh.update(name, voters_key("_mesh"), add(name))
     work(mesh)
@@ -50,7 +50,7 @@ def test_confirmation_from_a_disk_that_was_later_lost_does_not_count() -> None:
     assert mesh["b"].replica.is_reconciled, "it has caught up with c, d and e, which lack the write"
 
     mesh.connect("a", "c")
-    for _ in range(20):  # before the others hear anything of it
+    for _ in range(20):  # before the others learn of it
         for name in "ac":
             mesh[name].sync(now_ns=mesh.now_ns)
             for message in mesh.take_sent(name):

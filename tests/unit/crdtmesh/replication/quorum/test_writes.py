@@ -1,4 +1,4 @@
-"""Writes at a level: who is asked, who is counted, and what a caller is told."""
+"""Writes at a consistency level: which voters are asked and counted, and which outcome the caller gets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def cut(mesh: Mesh, left: str, right: str) -> None:
 
 
 def asked(messages: Iterable[SendTo]) -> list[str]:
-    """Whom these messages ask to confirm something."""
+    """Returns the peers that these messages ask for a confirmation."""
     return [message.peer for message in messages if kind_of(message) is wire.Kind.CONFIRM]
 
 
@@ -186,7 +186,7 @@ def test_confirmation_of_a_peer_that_was_not_asked_is_not_counted() -> None:
     strangers = sorted({"b", "c", "d", "e"} - set(asked(sent)))
     (question, *_) = [message for message in sent if kind_of(message) is wire.Kind.CONFIRM]
     for stranger in strangers:
-        # It was overheard, and is answered in its place: the link says who answers.
+        # Another node responds to a request that was not meant for it. The link identifies the responder.
         mesh[stranger].replica.receive(question.payload, "a", now_ns=0, wall_ms=0)
         for message in sent:
             if message.peer == stranger:
@@ -238,7 +238,7 @@ def test_expected_nodes_keep_a_fresh_node_from_being_a_majority_of_one() -> None
 
 
 def test_link_that_is_down_does_not_make_the_majority_smaller() -> None:
-    """The failure detector has no say in who counts."""
+    """The failure detector does not affect the quorum size."""
     mesh = voting("abc")
     cut(mesh, "a", "bc")
     cut(mesh, "b", "c")
@@ -281,7 +281,7 @@ def test_update_without_effect_waits_until_the_state_that_it_saw_reaches_the_lev
     mesh["a"].sync()
     assert [] == mesh["a"].committed
     mesh.connect("a", "b")
-    mesh.take_sent("a")  # the round of anti-entropy is lost, and so is the question
+    mesh.take_sent("a")  # the anti-entropy round and the request are both lost
     mesh.advance(1)
     mesh.drain()
     assert ["nothing"] == mesh["a"].committed

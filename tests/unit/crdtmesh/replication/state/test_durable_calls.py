@@ -1,4 +1,4 @@
-"""Calls beside a state: one event brings both, and readers see the state alone."""
+"""Outbox calls stored with a state: one event carries both, and readers see only the state."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Numbers of entries, of which rows on disk may speak longer than the entries live."""
+"""Entry numbers, which rows on disk may still refer to after the entry is gone."""
 
 from __future__ import annotations
 

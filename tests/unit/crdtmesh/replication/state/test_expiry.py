@@ -1,4 +1,4 @@
-"""Expiry: hidden by each node's clock, removed by an event of one node, kept by an update that the remover missed."""
+"""Each node hides expired entries by its own clock, one node removes them, and a concurrent update keeps them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def removed(mesh: Mesh) -> dict[str, int]:
 
 
 def pass_by(mesh: Mesh, seconds: float) -> None:
-    """Lets time pass, and has the voters answer whether what has expired may go."""
+    """Advances time, and lets the voters confirm the removal of expired entries."""
     mesh.advance(seconds)
     mesh.drain()
     mesh.advance(0)
@@ -97,7 +97,7 @@ def test_second_node_removes_the_entry_if_the_first_does_not() -> None:
 
 
 def expired_in_a_cut(mesh: Mesh, seconds: float = 10 + GRACE_S + 2 * TAKEOVER_S) -> None:
-    """Has an entry expire while `a` is partitioned from the others."""
+    """Lets an entry expire while `a` is partitioned from the others."""
     put(mesh, "a", "milk", 10)
     mesh.drain()
     mesh.disconnect("a", "b")
@@ -200,7 +200,7 @@ def test_poll_in_flight_needs_no_tick_before_its_response() -> None:
     mesh = connected("a", "b")
     put(mesh, "a", "milk", 10)
     mesh.drain()
-    mesh.advance(10 + GRACE_S + TAKEOVER_S)  # asked, and not delivered
+    mesh.advance(10 + GRACE_S + TAKEOVER_S)  # the request is sent but not delivered
     mesh.advance(3)
     assert [NEVER_DUE_MS] * 2 == [node.replica._polls.due_ms for node in mesh.nodes.values()]
 
@@ -288,7 +288,7 @@ def test_unchanged_expiry_is_rewritten_so_that_the_entry_cannot_outlive_it() -> 
     put(mesh, "a", "milk", 10)
     mesh.drain()
     mesh.disconnect("a", "b")
-    put(mesh, "b", "eggs", 1)  # earlier than what stands there: it stays as it is
+    put(mesh, "b", "eggs", 1)  # earlier than the stored expiry, which therefore stays
     mesh["b"].sync()
     mesh.take_sent("b")
     mesh.nodes["a"].replica.tick(now_ns=mesh.now_ns, wall_ms=mesh.wall_ms + 60_000)  # a clock that is far ahead
@@ -430,7 +430,7 @@ def test_entry_with_the_longest_allowed_key_expires() -> None:
     mesh.disconnect("b", "c")
     put(mesh, "a", "milk", 60, key=key)
     mesh.drain()
-    mesh.advance(0.1)  # b writes what nobody waited for
+    mesh.advance(0.1)  # b flushes its deferred writes
     mesh.drain()
     mesh.restart("b")
     mesh.connect("b", "c")

@@ -1,4 +1,4 @@
-"""Rows of long entries are written elsewhere: checkpoints and fingerprints wait for them, and nobody else does."""
+"""Rows of large entries are encoded in a thread. Only checkpoints and fingerprints wait for them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OTHER = EntryKey("shop", "{long}", "ORSet")
 
 
 def watched(*, options: ReplicationOptions | None = None) -> Mesh:
-    """A node with a long entry, whose first checkpoint has begun."""
+    """Returns a node with a large entry, whose first checkpoint has begun."""
     mesh = Mesh("a", options=options)
     mesh.update("a", LONG, *ELEMENTS)
     mesh["a"].sync()
@@ -104,7 +104,7 @@ def test_constantly_changing_entries_do_not_block_the_bucket_hashes() -> None:
         for asked in wanted(mesh):
             asked.work()
             mesh.update("a", LONG, add(f"meanwhile {turn}"))
-            if turn > 1:  # so that the two never have their last try together
+            if turn > 1:  # so that the two entries never make their last attempt together
                 mesh.update("a", OTHER, add(f"meanwhile {turn}"))
             asked.use()
     assert prints.is_up_to_date

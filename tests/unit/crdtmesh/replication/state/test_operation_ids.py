@@ -1,4 +1,4 @@
-"""Operation ids: a retry of an update whose outcome is unknown is not done twice."""
+"""Operation ids: retrying an update whose outcome is unknown does not apply it twice."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_expired_ids_are_removed_even_if_their_key_is_never_updated_again(is_res
     mesh.update("b", STOCK, Operation("reset"))
     mesh.drain()
     if is_restarted:
-        mesh.advance(0.1)  # what nobody waited for is written
+        mesh.advance(0.1)  # flush the deferred writes
         mesh.drain()
         for name in "abc":
             mesh.restart(name)

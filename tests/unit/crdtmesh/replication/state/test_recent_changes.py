@@ -1,4 +1,4 @@
-"""The last changes of an entry: what it read as, who did it, and what all of them take."""
+"""An entry's recent changes: their values, their writers, and their memory use."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def changes(mesh: Mesh, node: str, key: EntryKey = LIST, count: int = 1_000) -> 
 
 
 def readings(found: list[EntryChange]) -> list[PlainValue]:
-    """What an entry read as, from before the first change on; None for no entry."""
+    """Returns an entry's values, starting before the first change. None means that the entry did not exist."""
     shown = [found[0].before, *(change.after for change in found)]
     return [None if each is None else each.value for each in shown]
 
@@ -133,4 +133,4 @@ def test_large_change_records_only_writer_and_time() -> None:
 
     assert [False, False] == [change.is_known for change in found]
     assert [mesh["a"].replica.replica_id] * 2 == [writer for change in found for writer in change.replica_ids]
-    assert 10_000 > mesh["a"].replica.recent._younger_bytes  # nothing of the elements is held
+    assert 10_000 > mesh["a"].replica.recent._younger_bytes  # the elements themselves are not retained

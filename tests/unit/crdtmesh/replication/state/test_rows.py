@@ -1,4 +1,4 @@
-"""Rows of entries: names without the rest, and the rest when it is looked at."""
+"""Rows of entries are loaded lazily: the name at startup, and the rest on first access."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_bulk_name_reading_matches_reading_each_row() -> None:
 
 
 def reloaded(mesh: Mesh) -> EntryTable:
-    """The entries of a node that restarted with all that it had in rows."""
+    """Restarts a node whose data is all in checkpoint rows, and returns its entries."""
     mesh.restart("a")
     return mesh.shard("a", LIST).entries
 

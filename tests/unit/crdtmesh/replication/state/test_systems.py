@@ -31,7 +31,7 @@ def test_first_non_empty_hash_tag_selects_the_shard(key: str, decides: str) -> N
 
 
 def test_shard_of_a_key_never_changes_between_versions() -> None:
-    """Recorded: another answer would part every cluster from its data."""
+    """These values are fixed, because changing them would separate every existing cluster from its data."""
     assert [1, 13, 3] == [shard_number(key, 16) for key in ("stock", "list", "cart/{alice}")]
     assert shard_number("alice", 16) == shard_number("cart/{alice}", 16)
 
@@ -103,7 +103,7 @@ def test_updates_that_do_nothing_leave_neither_entries_nor_systems() -> None:
 
 
 def _typos(mesh: Mesh, count: int) -> None:
-    """Makes as many systems with an entry, and removes the entry."""
+    """Creates `count` systems with one entry each, and empties those entries."""
     for number in range(count):
         key = EntryKey(f"typo-{number}", "k", "ORSet")
         mesh.update("a", key, add("milk"))

@@ -1,4 +1,4 @@
-"""Types that a node does not know: kept, counted, repaired, passed on, and opened by a version that knows them."""
+"""A node stores, counts, repairs and forwards types that it does not know, and a later version can read them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LATER = EntryKey("shop", "list", "ORSet.2")
 
 
 class _Later:
-    """What a later version could bring: the add-wins set under a name that this one does not know."""
+    """A type that a later version might add: the add-wins set under an unknown name."""
 
     name = "ORSet.2"
 

@@ -1,4 +1,4 @@
-"""The audit: two replicas that applied the same and differ get back what either has lost, and keep the rest."""
+"""The audit: if two replicas have the same applied set but differ, each recovers what it has lost."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEYS = [EntryKey("shop", f"key{number:03}", "ORSet") for number in range(200)]
 
 
 def lose(mesh: Mesh, name: str, key: EntryKey, *, odd: bool = False) -> None:
-    """Takes an entry out of the memory of a node, or its odd dots alone, as no event does."""
+    """Simulates corruption by deleting an entry, or only its odd dots, from a node's memory."""
     shard = mesh.shard(name, key)
     entry = shard.entries.find(key[1:])
     assert entry is not None
@@ -106,7 +106,7 @@ def test_restored_entry_survives_a_restart() -> None:
 
 
 def test_deleted_entry_stays_deleted_where_a_peer_has_lost_another() -> None:
-    """The index of both has forgotten the removal: an entry that is gone at both is no loss."""
+    """Both indexes have trimmed the removal. An entry that both nodes lack is not lost."""
     mesh = Mesh("ab", options=ONE_SHARD)
     mesh.connect_all()
     for key in KEYS[:20]:
@@ -159,7 +159,7 @@ def test_event_with_two_contents_converges_to_one_of_them() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_lost_entry_is_restored_while_other_entries_are_written(seed: int) -> None:
-    """Updates arrive late, and removals among them: none is undone."""
+    """Updates and removals arrive late, and none of them may be undone."""
     rng = random.Random(seed)
     mesh = Mesh("abc", seed=seed, options=ONE_SHARD)
     mesh.connect_all()

@@ -1,4 +1,4 @@
-"""What is cold goes to an empty node as it stands on disk, and is put in there without being decoded."""
+"""Cold rows are transferred to an empty node exactly as stored, and are installed without being decoded."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KEYS = [EntryKey("shop", f"key{number:03}", "ORSet") for number in range(100)]
 
 
 def filled(*, options: ReplicationOptions = ONE_SHARD) -> Mesh:
-    """A node with a hundred entries of which its index has forgotten all, and an empty one without a link to it."""
+    """Returns a node with a hundred entries and a fully trimmed index, and an unlinked empty node."""
     mesh = Mesh("ab", options=options)
     for key in KEYS:
         mesh.update("a", key, add("an element"))
@@ -60,7 +60,7 @@ def test_transferred_packed_entries_are_reloaded_from_the_log_and_from_a_checkpo
     assert before == mesh["b"].replica.digest("shop")
     mesh = filled(options=ReplicationOptions(shards=1, checkpoint_log_bytes=1_000))
     joined(mesh)
-    mesh.update("b", STOCK, increment())  # with the next group the chunks are cut from the log
+    mesh.update("b", STOCK, increment())  # the next commit group truncates the chunks from the log
     mesh["b"].sync()
     mesh.settle()
     mesh.restart("b")
@@ -101,7 +101,9 @@ def test_row_is_joined_with_updates_that_arrived_during_the_transfer() -> None:
 
 
 def test_row_does_not_restore_elements_removed_during_the_transfer() -> None:
-    """The removal reaches the empty node before the row of what it removed; then the index forgets the removal."""
+    """The removal reaches the empty node before the row with the removed element, and is then trimmed
+    from the index.
+    """
     mesh = filled()
     mesh.connect("a", "b")
     chunk = until(mesh, wire.Kind.STAGE)
@@ -128,7 +130,7 @@ def test_expiry_is_tracked_as_soon_as_it_is_transferred() -> None:
 
 
 def altered(mesh: Mesh, message: SendTo, row: bytes) -> SendTo:
-    """A chunk with another row in place of its first."""
+    """Returns the chunk with its first row replaced."""
     table = mesh.shard("a", KEYS[0]).table
     frame = wire.open_message(message.payload[1:])
     stage = wire.decode(frame.body, table, shard_wire.read_stage)

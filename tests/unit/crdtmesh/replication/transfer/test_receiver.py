@@ -1,4 +1,4 @@
-"""Chunks of a shard that are kept when a handover breaks off."""
+"""The receiver keeps the chunks of an interrupted shard transfer."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ def test_chunk_is_reused_for_its_offered_hash_unless_it_changed_after_the_offer(
 
 @pytest.mark.parametrize("changed", [None, 1, 2, 3, 4, 5])
 def test_bucket_is_reused_only_with_all_of_its_chunks(changed: int | None) -> None:
-    """As earlier releases cut them: each bucket but the first begins in the chunk before its own. The last is cut off.
+    """Uses the chunking of earlier releases, in which buckets span chunk boundaries. The last chunk is lost.
 
-    Buckets 1 to 4 have two chunks each, and share them; 6 and 7 have one for themselves.
+    Buckets 1 to 4 span two chunks each and share them. Buckets 6 and 7 have one chunk of their own.
     """
     shard = Shard("shop", HybridClock(bytes(16)))
     none = CausalContext(shard.table)

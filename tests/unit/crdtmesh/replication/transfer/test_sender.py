@@ -1,4 +1,4 @@
-"""A whole shard for whoever lacks what the index has forgotten; when it forgets, and what that frees."""
+"""A peer that lacks trimmed events gets a shard transfer. Also tests when the index trims, and what that frees."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ KEYS = [EntryKey("shop", f"key{number:03}", "ORSet") for number in range(200)]
 
 
 def step(mesh: Mesh, *, lost: frozenset[messages.Kind] = frozenset()) -> list[messages.Kind]:
-    """Delivers what is on its way, but for kinds that are lost; the kinds, in order."""
+    """Delivers the messages in flight, except the `lost` kinds, and returns all their kinds in order."""
     kinds = []
     for name in list(mesh.nodes):
         mesh[name].sync()
@@ -35,7 +35,7 @@ def step(mesh: Mesh, *, lost: frozenset[messages.Kind] = frozenset()) -> list[me
 
 
 def until(mesh: Mesh, kind: messages.Kind) -> SendTo:
-    """Delivers until a message of a kind is sent, which is given and not delivered; what is behind it waits."""
+    """Delivers messages until one of this kind is sent, and returns it undelivered. Later messages stay queued."""
     for _ in range(100):
         for name in list(mesh.nodes):
             mesh[name].sync()
@@ -88,7 +88,7 @@ def test_only_buckets_that_differ_are_sent() -> None:
     mesh["b"].flush()
     assert {key.key for key in KEYS[:3]} == {change.key.key for change in mesh["b"].of(Changed)}
     assert mesh.agree()
-    # 3 buckets of 4,096, so hardly ever another key among them.
+    # Only 3 of 4,096 buckets are sent, so they rarely contain another key.
     assert 500 > sizes
 
 
@@ -181,7 +181,7 @@ def test_interrupted_transfer_changes_nothing_and_resumes() -> None:
 
 
 def keys_of_buckets(buckets: int, each: int) -> list[EntryKey]:
-    """So many keys of each of the first buckets."""
+    """Returns `each` keys for each of the first buckets."""
     names = (f"{{one}}-{number}" for number in count())
     found: dict[int, list[str]] = {bucket: [] for bucket in range(buckets)}
     while any(len(keys) < each for keys in found.values()):
@@ -192,7 +192,7 @@ def keys_of_buckets(buckets: int, each: int) -> list[EntryKey]:
 
 @pytest.mark.parametrize("each", [4, 12])
 def test_bucket_shares_no_chunk_with_a_part_of_another(each: int) -> None:
-    """So the receiver, also one of an earlier release, keeps or drops a bucket with nothing but whole ones."""
+    """This lets any receiver, also of an earlier release, keep or drop whole buckets only."""
     mesh = Mesh("a", options=ONE_SHARD)
     keys = keys_of_buckets(6, each)
     for key in keys:
@@ -235,7 +235,10 @@ def test_transfer_that_resumes_from_another_peer_loses_nothing(chunks: int) -> N
 
 
 def test_late_update_does_not_restore_removed_elements() -> None:
-    """The sender knows the old event and that it was removed; it reaches the receiver after entries were compared."""
+    """The sender knows the old event and its removal.
+
+    The event reaches the receiver after the entries were compared.
+    """
     mesh = Mesh("abc", options=ONE_SHARD)
     mesh.connect("a", "c")
     mesh.drain()
@@ -251,7 +254,7 @@ def test_late_update_does_not_restore_removed_elements() -> None:
     mesh.disconnect("a", "c")
     mesh.connect("a", "b")
     chunk = until(mesh, messages.Kind.STAGE)
-    # Compared: `b` has no list, nor has `a`. Now the push of the one who added comes.
+    # The comparison found no list at `a` or `b`. Now the original push with the add arrives.
     mesh["b"].replica.peer_up("c", now_ns=mesh.now_ns)
     mesh["b"].replica.receive(old.payload, "c", now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
     assert ("milk",) == mesh.value("b", LIST)
@@ -295,7 +298,7 @@ def test_single_entries_are_not_sent_to_a_peer_behind_the_trim_point() -> None:
     assert 1 == len(entry_messages(shard, shard.low, [0], options=mesh.options, clock=0)[0])
 
 
-# --- when the index forgets
+# --- when the index is trimmed
 
 
 def test_index_trims_events_that_all_members_have_reported_as_applied() -> None:

@@ -1,4 +1,4 @@
-"""What somebody who watches is shown of entries whose time is over."""
+"""What a watch shows of expired entries."""
 
 from __future__ import annotations
 

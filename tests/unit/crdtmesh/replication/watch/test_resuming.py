@@ -1,4 +1,4 @@
-"""What a reader is given that comes back to its watch."""
+"""What a reader receives when it resumes a watch."""
 
 from __future__ import annotations
 

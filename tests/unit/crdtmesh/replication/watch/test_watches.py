@@ -1,4 +1,4 @@
-"""What somebody who watches entries is shown, and what it may cost."""
+"""What a watch shows, and the limits on its cost."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_large_entry_is_compared_only_when_its_event_is_resolved() -> None:
     assert SetDifference(("one more",), ()) == event.difference
 
     desk.read_all(watch, reader)
-    desk.update(LIST, add("one more"))  # a new dot, and it reads the same
+    desk.update(LIST, add("one more"))  # a new dot, but the same value
     desk.sync()
     [batch] = watch.queue
     assert batch.told().says_nothing
@@ -260,7 +260,7 @@ def test_reencoded_document_is_not_reported_again(*, is_restarted: bool) -> None
 
     for client in range(1, 9):
         desk.update(key, typed(client))
-    if is_restarted:  # it is a row then, which nobody has read
+    if is_restarted:  # the entry is then an undecoded row
         for _ in range(10):
             mesh.advance()
             desk.sync()

@@ -1,4 +1,4 @@
-"""What operators see of durable calls, and do with them."""
+"""The operator commands that list and manage durable calls."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, Node, definition, del
 
 
 def asked(node: Node, command: str, *arguments: Any) -> int:
-    """A command of an operator; gives its id."""
+    """Issues an operator command and returns its id."""
     node.calls += 1
     getattr(node.runtime.at(node.now_ns, node.wall_ms).calls, command)(CALLER, node.calls, *arguments)
     node.flush()

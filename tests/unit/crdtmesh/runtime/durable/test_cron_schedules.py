@@ -1,4 +1,4 @@
-"""Cron schedules: who takes a tick, what it leaves, and what becomes of ticks that were missed."""
+"""Cron schedules: which node claims an occurrence, what it stores, and how missed occurrences are handled."""
 
 from typing import Any
 from zoneinfo import available_timezones
@@ -46,14 +46,14 @@ def agreeing(name: str = "a") -> Node:
 
 
 def ticks(host: Host) -> int:
-    """Answers the turns that are there; how many there were."""
+    """Answers the pending turns and returns their number."""
     turns = host.take()
     host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
     return len(turns)
 
 
 def after(node: Node, ms: int) -> None:
-    """Lets time pass, and has done what is due then."""
+    """Advances time and runs the work that is then due."""
     node.advance(ms)
     node.advance(1)
     node.advance(1)
@@ -151,7 +151,7 @@ def test_declared_schedule_ends_after_a_day_without_a_host() -> None:
 
 
 def scheduled(node: Node, *schedules: CronSchedule) -> None:
-    """Makes schedules as operators do."""
+    """Creates schedules through the operator command."""
     for schedule in schedules:
         node.calls += 1
         node.runtime.at(node.now_ns, node.wall_ms).calls.schedule(CALLER, node.calls, schedule)

@@ -40,12 +40,12 @@ SHOP = definition(STOCK, "PNCounter"), definition(ECHO), definition(TILL, is_sta
 
 
 def listening(actor: ActorAddress = BILLS, **changes: Any) -> Any:
-    """An actor that listens to orders."""
+    """Defines an actor that subscribes to orders."""
     return definition(actor, channels=(Channel(TOPIC, "echo"),), **changes)
 
 
 def keeping(name: str = "a") -> Node:
-    """A node that knows that all others keep messages."""
+    """Returns a node for which all peers support durable messages."""
     node = Node(name)
     node.enlist(name)
     node.runtime.use_ballots(has_ballots=True)
@@ -54,7 +54,7 @@ def keeping(name: str = "a") -> Node:
 
 
 def publish(node: Node, host: Host, payload: bytes, source: ActorAddress = STOCK, answers: str = "") -> int:
-    """A turn of an actor that broadcasts a durable message; its call."""
+    """Runs a turn that broadcasts a durable message, and returns its call id."""
     call = node.call(source, "increment" if source == STOCK else "echo")
     (turn,) = host.take()
     host.queue.clear()
@@ -185,7 +185,9 @@ def test_backlog_is_delivered_in_publishing_order() -> None:
 
 
 def overtaken() -> tuple[Node, Node, Host]:
-    """A publisher; a listener in order that has got its second message, and not the first one; the listener's host."""
+    """Returns a publisher, an ordered subscriber that has received only its second message, and
+    the subscriber's host.
+    """
     publisher, listener = keeping("a"), keeping("b")
     shop, bills = publisher.connect(*SHOP), listener.connect(listening(in_order=frozenset({"echo"})))
     link(publisher, listener)

@@ -1,4 +1,4 @@
-"""Calls that turns leave: kept with the state of their turn, made under an operation id, and never without it."""
+"""Outbox calls are stored atomically with their turn's state, run under an operation id, and never run without it."""
 
 from typing import Any
 
@@ -23,14 +23,14 @@ TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
 
 
 def keeping(*definitions: Any) -> tuple[Node, Host]:
-    """A node that knows that all others understand calls in states, and its host."""
+    """Returns a node for which all peers support outbox calls, and its host."""
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     return node, node.connect(*definitions)
 
 
 def asks(node: Node, target: ActorAddress, **changes: Any) -> Any:
-    """What a turn asks for that is not to be lost."""
+    """Returns a workflow that requests one durable call."""
     return workflow(effects=(effect(target, b"asked", scheduled_ms=node.wall_ms, **changes),), route=None)
 
 

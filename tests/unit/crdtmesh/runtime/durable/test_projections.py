@@ -43,11 +43,11 @@ def agreeing() -> Node:
 
 
 class Shop:
-    """Hosts of carts and of who follows them.
+    """Hosts for the carts and their projection.
 
     Attributes:
-        told: events that were taken: who did it, and what.
-        failing: an event at which the projection fails.
+        told: the events that the projection applied, as (source, event).
+        failing: an event on which the projection fails.
     """
 
     def __init__(self, node: Node, *definitions: Any) -> None:
@@ -58,7 +58,7 @@ class Shop:
         self.taken = 0
 
     def run(self) -> None:
-        """Answers turns until there are none, and has done what is due."""
+        """Answers all turns and runs all due work, until none is left."""
         for _ in range(3):
             while turns := [(host, turn) for host in self.hosts for turn in host.take()]:
                 for host, turn in turns:
@@ -78,13 +78,13 @@ class Shop:
         host.answer([(turn.number, TYPE_URL, b"", TurnEffects(state=OpaqueState("t", b"%d" % self.taken)))], [])
 
     def put(self, *texts: str) -> None:
-        """Calls of carts; the first three letters name one."""
+        """Calls the carts. The first three letters of each text name the cart."""
         for text in texts:
             self.node.call(ActorAddress(SYSTEM, text[:3], "cart"), "add", text.encode())
             self.run()
 
     def of(self, cart: str) -> list[str]:
-        """What was told of a cart."""
+        """Returns the events of one cart that the projection applied."""
         return [what for who, what in self.told if who == cart]
 
 

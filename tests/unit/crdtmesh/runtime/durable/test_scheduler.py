@@ -37,7 +37,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
 
 
 def answer_all(host: Host) -> list[str]:
-    """Answers what is there; gives the actions."""
+    """Answers the pending turns and returns their actions."""
     turns = host.take()
     host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
     return [turn.action for turn in turns]
@@ -119,7 +119,7 @@ def test_timer_moves_with_its_actor() -> None:
     hosts = {"a": a.connect(ticking()), "b": b.connect(ticking())}
     link(a, b)
     nodes = {"a": a, "b": b}
-    # As long as they don't know each other both run it; then one of them leaves it to the other.
+    # Both nodes run it until they know each other. Then one of them stops.
     for node in (a, b):
         node.runtime.remote_offers_changed({})
         node.call(ECHO, "echo")
@@ -416,7 +416,7 @@ def test_any_number_of_delayed_calls_may_be_due_at_once() -> None:
         made += [turn.payload for turn in turns]
         host.run()
     assert sorted([b"milk", *(str(number).encode() for number in range(3 * IN_FLIGHT_PER_ACTOR_MAX))]) == sorted(made)
-    # One that is slow keeps no other waiting.
+    # A slow actor does not delay the others.
     assert made.index(b"milk") < 2 * IN_FLIGHT_PER_ACTOR_MAX
     assert [] == list(node.replica.entries("_mesh", "schedule"))
 

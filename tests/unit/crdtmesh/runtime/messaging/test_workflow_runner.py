@@ -1,4 +1,4 @@
-"""What a turn asks to be done next: effects, broadcasts, pipes and forwards."""
+"""The follow-up work that a turn requests: effects, broadcasts, pipes and forwards."""
 
 from typing import Any
 

@@ -93,7 +93,7 @@ def test_call_that_came_from_a_peer_is_not_passed_on() -> None:
     a, b, c = Node("a"), Node("b"), Node("c")
     c.connect()
     link(b, c)
-    # What `a` believes of `b` is out of date: `b` has no host, and knows that `c` has one.
+    # `a` has a stale view of `b`, which has no host and knows that `c` has one.
     link(a, b)
     a.runtime.remote_offers_changed({"b": c.runtime.offers()})
     b.runtime.remote_offers_changed({"c": c.runtime.offers()})

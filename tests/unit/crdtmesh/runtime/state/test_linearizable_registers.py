@@ -1,4 +1,4 @@
-"""Linearizable registers: their writes have one order, whichever node is asked and under any partition."""
+"""Writes to a linearizable register have one order, at any node and under any partition."""
 
 import json
 from typing import Any
@@ -26,7 +26,7 @@ SEAT = EntryKey(SYSTEM, "seat", "LWWRegister")
 
 
 class Seats(Cluster):
-    """Three voters that are asked for a seat."""
+    """Three voters with a register that holds a seat reservation."""
 
     def ask(self, name: str, operation: str, *arguments: Any, key: EntryKey = SEAT, **terms: Any) -> int:
         node = self.nodes[name]
@@ -37,7 +37,7 @@ class Seats(Cluster):
         return node.calls
 
     def told(self, name: str, call: int) -> tuple[str, Any]:
-        """Whether a swap was applied, and what it found."""
+        """Returns whether a swap was applied, and the value that it found."""
         kind, payload = vars(self.nodes[name].reply(call)).values()
         return kind, json.loads(payload[VERSION_BYTES:])[1]
 
@@ -49,7 +49,7 @@ class Seats(Cluster):
         return self.told(name, self.ask(name, "compare_and_set", None, holder, **terms))
 
     def values(self, key: EntryKey = SEAT) -> list[Any]:
-        """What each node shows."""
+        """Returns each node's value."""
         return [current(node.replica.read(key))[0] for node in self.nodes.values()]
 
 
@@ -154,7 +154,7 @@ def test_expiry_of_a_losing_value_does_not_hide_the_winning_value() -> None:
         mesh.hold("ab", "ac")
         mesh.ask("a", operation, *arguments, timeout_ms=300, **terms)
         taken = mesh.ask("b", "swap", "bob", timeout_ms=4_000)
-        mesh.advance(1_000)  # b asks c, too; nobody waits for the write of a any more
+        mesh.advance(1_000)  # b also asks c, and a's write has timed out
         assert STATE_CHANGED == mesh.nodes["b"].reply(taken).type_url
         mesh.release("ab")
         mesh.release("ac")
@@ -195,7 +195,7 @@ def test_versions_grow_past_the_last_number_of_a_ballot() -> None:
     node = mesh.nodes["a"]
     mesh.ask("a", "swap", 0)
     before = node.history(SEAT)
-    for number in range(1, 2 * WRITES_MAX):  # in one turn of the loop
+    for number in range(1, 2 * WRITES_MAX):  # all in one loop iteration
         node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, number, Update(SEAT, [Operation("swap", (number,))]))
     mesh.deliver()
     versions = [mesh.version("a", number) for number in range(2, 2 * WRITES_MAX)]
@@ -313,7 +313,7 @@ def test_contending_activations_back_off_for_different_times() -> None:
 
 
 def test_activation_backs_off_if_it_sees_the_competing_write_before_its_refusal() -> None:
-    # Else both take a higher ballot at once, again and again, until their callers' time is over.
+    # Otherwise both would keep preempting each other until their callers time out.
     mesh = Seats()
     mesh.take("a", "anna")
     activation = mesh.nodes["a"].runtime._lifecycle.by_key[SEAT]

@@ -1,4 +1,4 @@
-"""Hosts that keep no copies, such as those called by HTTP: each turn comes with the whole state."""
+"""Hosts that keep no copy of the state, such as HTTP hosts, get the whole state with each turn."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""A system is declared in full, or refused with the reason."""
+"""A system's declaration is either accepted completely or rejected with the reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events of an actor: which ones its class takes, and that they alone change its state."""
+"""An event-sourced actor: which events its class accepts, and that only events change its state."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def turn() -> tuple[OpaqueCopy, Context[Cart]]:
 
 
 def end(copy: OpaqueCopy, context: Context[Cart]) -> Any:
-    """What the node is told of the state."""
+    """Ends the turn, and returns the state change that is sent to the node."""
     told = copy.change(context.state, {})
     assert context.journal is not None
     copy.check(context.journal)

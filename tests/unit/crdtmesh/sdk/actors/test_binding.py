@@ -1,4 +1,4 @@
-"""Payloads become arguments by one rule, and what doesn't fit is refused in words."""
+"""Payloads are bound to arguments by one rule, and mismatches are rejected with a clear message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a handler asks to be done next, in Spawn's messages."""
+"""The follow-up work that a handler requests, encoded as Spawn's messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Timers and topics are actions, in whatever order the decorators stand."""
+"""Timers and subscriptions are actions, in any order of the decorators."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Projections as their hosts declare them, and which events their actions take."""
+"""How hosts declare projections, and which events their actions receive."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Sales:
 
 
 def seen(action_name: str, event: str, value: Any) -> list[Any]:
-    """What an action of Sales makes of an event of this name."""
+    """Passes an event with this name to an action of Sales, and returns what the action received."""
     system = System("s")
     system.actor("sales")(Sales)
     context: Context[Any] = Context({}, ref=ActorRef("s", "sales"), action=action_name)

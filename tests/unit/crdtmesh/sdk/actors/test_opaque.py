@@ -1,4 +1,4 @@
-"""An opaque state is seen as an object of its class, and told to the node when a turn changed it."""
+"""Handlers see an opaque state as an object of its class, and it is sent to the node if a turn changed it."""
 
 from __future__ import annotations
 

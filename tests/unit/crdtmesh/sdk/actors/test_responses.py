@@ -1,4 +1,4 @@
-"""What an action may say beside its answer, and to whom."""
+"""The response details that an action can set in addition to its result, and which callers get them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What becomes of a client's calls when their connection, node or deadline ends."""
+"""The outcome of a client's calls if their connection closes, their node stops or their deadline passes."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ async def test_a_client_that_asks_nothing_leaves_a_node_that_shuts_down(node: No
 
 
 def refusal(call: int) -> pb.CallFailure:
-    """Of a node that is shutting down."""
+    """Returns the failure with which a draining node rejects a call."""
     return pb.CallFailure(id=call, code=values_pb2.DRAINING, outcome=values_pb2.NOT_APPLIED)
 
 

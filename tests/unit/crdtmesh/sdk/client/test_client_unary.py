@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Breaking(state_pb2_grpc.StateServicer):
-    """Its first watch breaks as one whose connection was closed under it."""
+    """A fake service whose first watch fails as if its connection was closed."""
 
     def __init__(self) -> None:
         self.tokens: list[str] = []

@@ -1,4 +1,4 @@
-"""Actors that are called by their class: the actions, arguments and answers are those of the class, for mypy too."""
+"""Calling actors by their class gives typed actions, arguments and results, at run time and for mypy."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class ShoppingCart:
 
 
 class Calls:
-    """Notes the calls of a client, and answers None."""
+    """Records a client's calls, and returns None for each."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.made: list[Any] = []
@@ -106,7 +106,7 @@ def test_an_action_is_still_a_method() -> None:
 
 
 def check_types_of_scripts(client: sync.Client) -> None:
-    """Nobody runs this: mypy reads it."""
+    """Never runs. It exists only to be checked by mypy."""
     assert_type(client.actor(Shopping, "monday").add("milk", count=2), list[str])
     assert_type(client.actor(ShoppingCart, "mary").put("milk"), Cart)
     client.actor(Shopping, "monday").add(5)

@@ -1,4 +1,4 @@
-"""Watches of a slow reader: what came while it was busy is joined, and nothing of it is lost."""
+"""Changes that arrive while a watch's reader is busy are coalesced, and none is lost."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ MAPS = st.dictionaries(st.sampled_from("abc"), st.integers(0, 2), max_size=3)
 
 
 class Call:
-    """A watch's call at a node, which sends what it is given and then keeps quiet."""
+    """A fake watch call that sends the given responses and then stays silent."""
 
     def __init__(self, responses: Sequence[Any]) -> None:
         self.responses = [*responses]
@@ -77,14 +77,14 @@ def prices(old: dict[str, int], new: dict[str, int]) -> state_pb2.StateChange:
 
 
 def numbered(changes: Sequence[Sequence[state_pb2.StateChange]]) -> list[state_pb2.WatchStateResponse]:
-    """Messages behind an empty snapshot, each with its number as token."""
+    """Returns an empty snapshot followed by these changes, each with its index as the token."""
     first = state_pb2.WatchStateResponse(snapshot_begins=1, snapshot_complete=True, resume_token="0")
     rest = (state_pb2.WatchStateResponse(changes=each, resume_token=f"{n}") for n, each in enumerate(changes, 1))
     return [first, *rest]
 
 
 async def shown(responses: Sequence[state_pb2.WatchStateResponse], *, busy_s: float) -> list[WatchEvent]:
-    """What a reader sees that is busy for so long with the end of the snapshot, up to the last message."""
+    """Returns all events that a reader sees if it pauses for `busy_s` at the end of the snapshot."""
 
     async def open_call(_: object, __: object) -> Call:
         return Call(responses)

@@ -1,4 +1,4 @@
-"""What the commands show of values is JSON by the letter."""
+"""The values that commands print are strictly valid JSON."""
 
 import base64
 import json

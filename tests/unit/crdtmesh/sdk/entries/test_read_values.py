@@ -1,4 +1,4 @@
-"""State as Python users read it: opaque states decoded, changed sets and maps whole."""
+"""State as Python users read it: opaque states are decoded, and changed sets and maps are returned in full."""
 
 from __future__ import annotations
 

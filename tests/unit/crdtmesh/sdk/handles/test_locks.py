@@ -1,4 +1,4 @@
-"""Locks of the SDK, over a register that does what a mesh promises: in virtual time, without a node."""
+"""The SDK's locks, tested in virtual time against a fake linearizable register."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2
 
 
 class Clock(asyncio.SelectorEventLoop):
-    """A loop whose time passes at once when nothing else is to be done."""
+    """An event loop that skips ahead in time whenever it is idle."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -41,11 +41,11 @@ def run() -> Iterator[Callable[[Any], Any]]:
 
 
 class Register:
-    """One linearizable register.
+    """A fake linearizable register.
 
     Attributes:
-        is_cut: nobody answers.
-        after: raised in the place of an answer, behind the effect of the call.
+        is_cut: whether calls get no response, as in a partition.
+        after: an error to raise instead of responding, after the call has taken effect.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Answers go out whole, in as few messages as their size allows."""
+"""Results are never split, and are sent in as few messages as their size allows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A host's life: registration, reconnection, its end."""
+"""A host's life cycle: registration, reconnection and shutdown."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def test_host_comes_back_and_starts_from_the_node_s_state(node: Node) -> N
     async with running(node) as host:
         await host.call("list", "add", "milk")
         gates["never"] = asyncio.Event()
-        await host.send(("list", "add_slowly", "never"))  # has no end
+        await host.send(("list", "add_slowly", "never"))  # this gate is never opened
         host.stream.close()
         stream, registration = await node.accept_host()
         await bind(stream)

@@ -75,7 +75,7 @@ class Double:
         self._turn = 0
 
     async def call(self, actor: int, name: str, argument: Any = ..., **fields: Any) -> Any:
-        """The batch that answers one turn."""
+        """Sends one turn and returns the batch that answers it."""
         self._turn += 1
         url, payload = (NOOP, b"") if argument is ... else (JSON, payloads.encode(argument)[1])
         await self.stream.send(

@@ -1,4 +1,4 @@
-"""`python -m crdtmesh.sdk.host` as a process: how it starts, what it says, how it ends."""
+"""`python -m crdtmesh.sdk.host` as a process: its startup, output and exit."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_signal_lets_running_turns_finish_and_ends_with_0(
             action=[1, 1],
         )
     )
-    # The turn runs once the host has read it; a failure of an action it doesn't have says that it has.
+    # The failure of an unknown action proves that the host has read, and therefore started, the earlier turn.
     await stream.send(pb.TurnBatch(bindings=[pb.Binding(handle=2, action="?")], turn=[3], actor=[1], action=[2]))
     assert [3] == [failure.turn for failure in (await stream.next()).failures]
     process.send_signal(number)
@@ -142,7 +142,7 @@ async def test_refused_actors_end_the_host_with_2(node: Node, tmp_path: Path) ->
 def test_wrong_arguments_end_the_host_with_2(
     arguments: list[str], message: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("CRDTMESH_ENDPOINT", "")  # so that it is as before at the end
+    monkeypatch.setenv("CRDTMESH_ENDPOINT", "")  # so that monkeypatch restores it afterwards
     assert 2 == main(arguments)
     assert message in capsys.readouterr().err
 

@@ -14,7 +14,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 
 class Wire(asyncio.Transport):
-    """Keeps what is written."""
+    """A fake transport that records its writes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -36,7 +36,7 @@ async def test_answers_that_wait_for_a_slow_node_come_before_newer_ones() -> Non
     answers = session._turns.answers
     writing = asyncio.create_task(session._write())
 
-    for turn in (1, 2):  # more than one message holds
+    for turn in (1, 2):  # more than fits into one message
         answers.add(turn, "", bytes(700_000), b"")
     session._answer()
     await asyncio.sleep(0)

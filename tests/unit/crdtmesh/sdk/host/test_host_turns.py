@@ -156,7 +156,7 @@ async def test_cancelled_turns_stop_whether_running_or_queued(node: Node, caplog
         assert "the caller stopped waiting" == await host.answer(running_turn)
         assert "before the turn started" in str(await host.answer(queued))
         assert (["bread"], []) == await host.call("list", "members")
-    assert not caplog.records  # who leaves is no failed handler
+    assert not caplog.records  # a caller that leaves is not logged as a handler failure
 
 
 async def test_answers_of_a_part_go_out_together_and_before_the_next_part_is_begun(node: Node) -> None:

@@ -1,4 +1,4 @@
-"""Streams of answers in a host: each step a turn, and streams that nobody reads closed."""
+"""Streaming actions in a host: each step is a turn, and abandoned streams are closed."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Clerk:
 
 @shop.actor("radio")
 class Radio:
-    """Has no state. Its words are said at once, but for those behind an empty one."""
+    """A stateless actor that yields its words immediately, but waits before those that follow an empty word."""
 
     def __init__(self) -> None:
         self.may_go_on = asyncio.Event()
@@ -80,7 +80,7 @@ def route(name: str = "clerk", what: str = "count", user: object | None = None) 
 
 
 async def turn(streams: Streams, where: Route, text: str, argument: Any = None) -> tuple[pb.StreamItem, Context]:
-    """One turn, as `Turns` makes it."""
+    """Runs one turn as `Turns` does."""
     extra = pb.TurnExtra(metadata={"crdtmesh.stream": text})
     where = streams.route(where, extra)
     call, arguments = streams.step(where, *payloads.encode(argument), extra)
@@ -95,7 +95,7 @@ async def step(streams: Streams, text: str, argument: int | None = None) -> Any:
 
 
 async def words(streams: Streams, text: str, argument: str | None = None) -> list[Any]:
-    """The answers of one turn of an actor without state, and whether they are the last."""
+    """Returns the responses of one turn of a stateless actor, and whether the stream has ended."""
     item, _ = await turn(streams, route("radio", "say", radio), text, argument)
     values = (item.value, *item.more) if item.HasField("value") else ()
     return [*(payloads.decode(value.type_url, value.value) for value in values), item.is_end]
@@ -165,7 +165,7 @@ async def test_a_failure_behind_answers_comes_after_them_and_has_no_effect(monke
     assert (0, None) == (len(item.more), context.asks)
     with pytest.raises(ValueError, match="fail"):
         await words(streams, "next:a")
-    # What a step asks for is done by its own turn.
+    # Effects that a step requests belong to that step's turn.
     item, context = await turn(streams, route("radio", "say", radio), "open:b", "ring,ring")
     assert (0, True) == (len(item.more), context.asks is not None)
     await streams.close()
@@ -196,13 +196,13 @@ async def test_a_handler_that_reads_its_requests_goes_on_with_each() -> None:
 
     item, _ = await turn(streams, where, "open:a", 2)
     assert (True, True, False) == (item.reads_requests, item.wants_request, item.is_end)
-    # One that was asked for too early changes nothing.
+    # A response that was requested too early changes nothing.
     assert (await turn(streams, where, "next:a"))[0].wants_request
     assert (await turn(streams, where, "send:a", 3))[0].wants_request
     item, _ = await turn(streams, where, "done:a")
     assert (5, True) == (payloads.decode(item.value.type_url, item.value.value), item.is_end)
 
-    # Nor does one that is called before there is a request.
+    # Neither does a step that is called before a request has arrived.
     assert (await turn(streams, where, "open:c"))[0].wants_request
     assert (await turn(streams, where, "send:c", 3))[0].wants_request
     assert (await turn(streams, where, "done:c"))[0].is_end

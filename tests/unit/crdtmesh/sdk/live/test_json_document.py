@@ -1,4 +1,4 @@
-"""The live JSON document acts as nested dicts and lists do, and records what the data type then does alike."""
+"""The live JSON document behaves like nested dicts and lists, and records operations that reproduce its changes."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_live_document_and_data_type_do_the_same(seed: int) -> None:
 
 
 def _change(rng: random.Random, place: Any, key: str) -> None:
-    """Changes something in an object or a list, or goes deeper."""
+    """Makes a random change in an object or a list, or recurses into a child."""
     new: Any = rng.choice([1, "x", None, {"k": 1}, ["a", ["b"]], [], {}])
     if isinstance(place, JsonList):
         size = len(place)

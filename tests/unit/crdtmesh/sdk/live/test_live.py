@@ -1,4 +1,4 @@
-"""Live objects act like the replicated types they stand for, record what was done, and can take it back."""
+"""Live objects behave like their replicated types, record their operations, and can roll them back."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ UPDATES = [b"\x01\x01" + bytes([client]) + b"\x00\x04\x01\x01t\x02hi\x00" for cl
 """Of Yjs: two clients who write "hi" into a text."""
 
 
-# Three types each: a sequence of a dozen steps finds what there is to find early, and the unit tests stay quick.
+# Each test runs for three types. Sequences of a dozen steps find faults early, so few examples are enough.
 few = settings(max_examples=40)
 
 

@@ -1,4 +1,4 @@
-"""A Yjs document in a handler: edited by the library's types, recorded as one update, and taken back whole."""
+"""A Yjs document in a handler is edited through the library's types, recorded as one update, and rolled back whole."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def node() -> State[Any]:
 
 
 def end_turn(state: YDocument, node: State[Any]) -> list[Operation]:
-    """Has the node do what a turn did; the operations."""
+    """Applies a turn's operations at the node, and returns them."""
     done = [*state.pending]
     for operation in done:
         node.apply(operation)

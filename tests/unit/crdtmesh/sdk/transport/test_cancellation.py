@@ -1,4 +1,4 @@
-"""Cancellations that come when a call of gRPC has just ended."""
+"""Cancellations that arrive just after a gRPC call has ended."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.sdk.transport.shortcut import each
 
 
 class EndedCall:
-    """A call of gRPC that drops the cancellation of who reads it, since the node has just gone."""
+    """A fake gRPC call that swallows its reader's cancellation, because the node has just gone away."""
 
     async def read(self) -> object:
         try:

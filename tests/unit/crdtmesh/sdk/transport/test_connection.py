@@ -1,4 +1,4 @@
-"""What a client shows beyond this machine: files that can't be used are named before anybody is asked."""
+"""A client's TLS credentials: unusable files are reported by name before any connection is made."""
 
 import _thread
 import datetime as dt
@@ -98,7 +98,7 @@ def test_a_process_whose_threads_are_greenlets_is_told_so(monkeypatch: pytest.Mo
     ("addresses", "expected"),
     [
         (["127.0.0.1:1", "127.0.0.1:2"], True),
-        (["tls:crdtmesh:9980"], True),  # a Service of Kubernetes
+        (["tls:crdtmesh:9980"], True),  # a Kubernetes Service
         (["tls:10.0.0.1:9980"], False),
         (["[::1]:9980"], False),
         (["localhost:9980"], False),

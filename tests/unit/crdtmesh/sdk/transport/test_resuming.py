@@ -1,4 +1,4 @@
-"""Streamed calls over the end of their node: against a real gRPC server that refuses as a stopping node does."""
+"""Streaming calls resume after their node stops. A real gRPC server rejects them as a stopping node does."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.unit.crdtmesh.sdk.conftest import Node
 
 
 class Watched(actors_pb2_grpc.ActorsServicer):
-    """Ends its streams one after the other, each with a code of the wire; the last one stays open."""
+    """Ends successive streams with the given error codes, and keeps the last stream open."""
 
     def __init__(self, *codes: str) -> None:
         self.codes = list(codes)

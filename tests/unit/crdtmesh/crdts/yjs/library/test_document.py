@@ -1,4 +1,4 @@
-"""The library's copy of an open document, and what is told of its changes."""
+"""The Yjs library's copy of an open document, and its change notifications."""
 
 from __future__ import annotations
 

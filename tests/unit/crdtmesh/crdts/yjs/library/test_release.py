@@ -1,4 +1,4 @@
-"""Which releases of the text library are taken."""
+"""Which releases of the text library are accepted."""
 
 import importlib
 import importlib.metadata

@@ -16,8 +16,9 @@ from crdtmesh.crdts.errors import CodecError
 from crdtmesh.crdts.yjs.library.sequence import Sequence
 from crdtmesh.crdts.yjs.text_updates import parse
 
-# Of a simulated run (seed 34): four writers, one of whom builds on an update that was lost with a disk. Applied once
-# each, they read as one of eleven different texts, depending on their order: the library forgets some that wait.
+# From a simulated run (seed 34) with four writers, one of which builds on an update that was lost with a disk. If each
+# update is applied once, the order decides between eleven different texts, because the library drops some pending
+# updates.
 UPDATES = (
     "0101ec84eda984c3e8080004010474657874085b302e333730355d00",
     "0101ec84eda984c3e8080844a5e3f5da8ddbd20d00085b312e333837335d00",
@@ -68,7 +69,7 @@ def test_text_does_not_depend_on_the_order_of_updates_that_wait_for_others() -> 
 
 
 def written(count: int, length: int, seed: int) -> list[bytes]:
-    """What three writers made of a text in random order, with merged updates of theirs among it."""
+    """Returns the updates of three writers that edit a text in random order, including merged updates."""
     rng = random.Random(seed)
     writers = [Sequence(10 + number) for number in range(3)]
     made: list[bytes] = []
@@ -116,7 +117,7 @@ def test_text_is_what_the_library_makes_of_all_updates(seed: int) -> None:
 
 
 def test_updates_that_wait_do_not_get_into_the_library() -> None:
-    """There each would cost as much as all that wait before it, and a peer can send any number of them."""
+    """In the library, each pending update costs as much as all earlier ones, and a peer can send any number."""
     writer = Sequence(7)
     updates = [writer.insert(number, "x") for number in range(2_000)]
     sequence = Sequence(1)
@@ -140,7 +141,7 @@ def test_deletion_shows_for_what_is_there_and_later_for_the_rest() -> None:
 
 @given(data=st.data())
 def test_update_that_was_tampered_with_is_refused_or_does_no_harm(data: st.DataObject) -> None:
-    """Whatever is accepted can be read, gone on with, and taken in by others."""
+    """Any accepted update can be read, edited further, and merged by other replicas."""
     updates = written(12, 3, data.draw(st.integers(0, 50)))
     at = data.draw(st.integers(0, len(updates) - 1))
     broken = bytearray(updates[at])

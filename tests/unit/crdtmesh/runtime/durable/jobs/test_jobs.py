@@ -1,4 +1,4 @@
-"""Jobs: calls that are kept with their answers, and run beside the others of their actor."""
+"""Jobs: calls that are stored with their results, and run concurrently with their actor's other calls."""
 
 from typing import Any
 
@@ -34,7 +34,7 @@ AGAIN_MS = JOB_DEFAULTS.policy.backoff_ms
 
 
 def node_with_host(**changes: Any) -> tuple[Node, Host]:
-    """A node of a mesh that keeps jobs, with one host."""
+    """Returns a node with jobs enabled, and one host."""
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     node.runtime.record_owners(is_enabled=True)
@@ -44,7 +44,7 @@ def node_with_host(**changes: Any) -> tuple[Node, Host]:
 
 
 def submit(node: Node, job: str = "j1", actor: Any = ECHO, action: str = "echo", **terms: str) -> int:
-    """A job; gives the number of the call that submits it."""
+    """Submits a job, and returns the id of the submitting call."""
     metadata = {JOB_METADATA: job, **{f"crdtmesh.job-{name}": text for name, text in terms.items()}}
     call = node.call(actor, action, b"film", extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms))
     node.advance(1)

@@ -83,7 +83,7 @@ def test_isolated_node_takes_a_healthy_job_after_healing_only_if_it_trusts_its_o
     cluster.lose_hosts("b")
     cluster.isolate("c")
     cluster.run(2 * GRACE_MS)
-    cluster.link("b", "c")  # a majority again, while the link to the owner takes longer
+    cluster.link("b", "c")  # a majority is restored, but the link to the owner takes longer
     cluster.run(3_000)
     cluster.heal()
     cluster.run(GRACE_MS)

@@ -29,7 +29,7 @@ def acknowledge(host):
 
 
 def consume(hosts, step, rounds=30):
-    """Returns by host the actions and numbers that it acknowledged."""
+    """Returns the actions and numbers that each host acknowledged."""
     got = [[] for _ in hosts]
     for _ in range(rounds):
         step()
@@ -127,7 +127,7 @@ def test_message_that_an_older_node_stored_under_both_names_is_delivered_once():
     node.lose(node.connect(named("bill")))
     node.runtime._channels.durable.change(BILLS, TOPIC, add=["book"])
     node.runtime._channels.names_changed()
-    node.runtime._hosts._definitions.clear()  # an older node does not know that the two names are one listener
+    node.runtime._hosts._definitions.clear()  # an older node does not know that the two names are one subscriber
     send(node, 0, 1)
     assert 4 == len(node.runtime._messages)
     assert [[("book", 0), ("book", 1)]] == consume([node.connect(named("book"))], lambda: node.advance(25))

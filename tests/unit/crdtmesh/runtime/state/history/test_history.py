@@ -1,4 +1,4 @@
-"""The history of an actor: events ride in the value of its state, then lie beside it, each at its place."""
+"""An actor's history: events are first embedded in its state and then archived, each with its sequence number."""
 
 import json
 import random
@@ -38,7 +38,7 @@ CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")
 
 
 def keeping(**changes: Any) -> tuple[Node, Host]:
-    """A node that agrees with itself, and its host with a cart."""
+    """Returns a single node, and its host with an event-sourced cart."""
     node = Node()
     node.runtime.keep_calls(are_kept=True, is_work_kept=True)
     node.runtime.record_owners(is_enabled=True)
@@ -49,7 +49,7 @@ def keeping(**changes: Any) -> tuple[Node, Host]:
 
 
 def put(node: Node, host: Host, number: int, *events: str) -> int:
-    """A call that leaves another state, and says what happened; without events the call is one."""
+    """Makes a call that writes a new state and emits these events. Without events, the call itself is the event."""
     call = node.call(CART, "add", b"%d" % number)
     emitted = [Emitted(name, TYPE_URL, b"%d" % number) for name in events]
     did = TurnEffects(state=OpaqueState("t", b"%d" % number), events=emitted)
@@ -58,7 +58,7 @@ def put(node: Node, host: Host, number: int, *events: str) -> int:
 
 
 def names(node: Node, after: int = 0, most: int = BLOCK) -> list[tuple[int, str]]:
-    """The events behind a place."""
+    """Returns the events after a sequence number."""
     return [(place, event.name) for place, event in events_after(node.replica, CART_KEY, after, most=most).events]
 
 
@@ -178,7 +178,7 @@ def test_client_cannot_truncate_a_history() -> None:
 
 
 def beside(node: Node) -> list[str]:
-    """What is kept beside the state for its events."""
+    """Returns the entries that hold the archived events of the cart."""
     life = tail_in(node.replica, CART_KEY).life
     keys = [open_key(CART_KEY, life), beginnings_key(CART_KEY, life), *(block_key(CART_KEY, life, n) for n in range(4))]
     found = [node.replica.read(key) for key in keys]
@@ -216,7 +216,7 @@ def test_direct_state_update_is_recorded_in_the_history() -> None:
 
 @pytest.mark.parametrize("count", [100, 10 * BLOCK])
 def test_histories_take_little_more_than_their_lines_compressed(count: int) -> None:
-    """Of carts with so many events each, shuffled."""
+    """Uses shuffled carts with `count` events each."""
     rng, at_ms, size = random.Random(1), 1_700_000_000_000, 0
     items = ["".join(rng.choices("abcdefghijklmnopqrstuvwxyz", k=rng.randint(4, 10))) for _ in range(2_000)]
     carts = rng.choices(items, k=10_000 // count) * count
