@@ -25,7 +25,7 @@ from crdtmesh.runtime.events import (
     StateConflict,
     TurnAbandoned,
 )
-from crdtmesh.runtime.refusals import told
+from crdtmesh.runtime.refusals import for_caller
 
 _LOG: Final = logging.getLogger("crdtmesh.engine")
 
@@ -93,7 +93,7 @@ class Reports:
             if self._limit():
                 logs.event(_LOG, logging.WARNING, "actor.state_conflict", actor=str(event.actor), losers=event.losers)
         elif isinstance(event, OneWayCallFailed):
-            failure = told(event.failure)
+            failure = for_caller(event.failure)
             code = failure.code.name.lower()
             self._counters.calls += 1
             self._counters.failures[code] = self._counters.failures.get(code, 0) + 1

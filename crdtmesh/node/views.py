@@ -179,7 +179,7 @@ def named_counters(
         **engine.counters.named(),
         "loop.stalls": stalls.count,
         "loop.stall_worst_ms": round(stalls.worst_s * 1000),
-        "actor.put_out_early": engine.runtime.put_out_early,
+        "actor.put_out_early": engine.runtime.evicted_count,
         "memory.short": memory.count,
         **{f"replication.{name}": count for name, count in engine.replica.counters().items()},
     }

@@ -121,7 +121,7 @@ class Announcements:
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
-    def has_said(self, node: str) -> bool:
+    def lists_all_abilities(self, node: str) -> bool:
         """Whether a node's announcement lists every `Ability` that this version has."""
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES

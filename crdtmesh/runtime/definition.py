@@ -191,7 +191,7 @@ class ActorDefinition:
         history_ms: the retention time of its events; 0 for an actor without a history.
         follows: its sources, if it is a projection.
         handlers: details of the actions in `follows`.
-        tells_states: its events record the state after each turn, instead of the call.
+        records_states: its events record the state after each turn, instead of the call.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
         retries: (action, its retry policy as a job, durable call or subscriber).
     """
@@ -215,7 +215,7 @@ class ActorDefinition:
     history_ms: int = 0
     follows: tuple[Follow, ...] = ()
     handlers: tuple[Handler, ...] = ()
-    tells_states: bool = False
+    records_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
 
@@ -249,9 +249,9 @@ class ActorDefinition:
         return self.kind in {Kind.UNNAMED, Kind.POOLED}
 
     @property
-    def keeps_calls(self) -> bool:
+    def records_calls(self) -> bool:
         """Whether the actor's history records the call itself when a turn changes the state and emits no event."""
-        return self.history_ms > 0 and not self.tells_states
+        return self.history_ms > 0 and not self.records_states
 
     @property
     def idle_timeout_ns(self) -> int:
@@ -265,7 +265,7 @@ class ActorDefinition:
         return self.snapshot_interval_ms if self.snapshot_interval_ms > 0 else SNAPSHOT_INTERVAL_MS
 
     @property
-    def runs_apart(self) -> bool:
+    def runs_concurrently(self) -> bool:
         """Whether the actor's turns run concurrently, as those of Spawn's stateless TASK actors do."""
         return self.kind is Kind.TASK and self.state is StateKind.NONE
 
@@ -371,8 +371,8 @@ def _check_follows(definition: ActorDefinition) -> None:
     if not definition.follows:
         return
     level = definition.write_level
-    is_agreed = level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
-    if definition.state is not StateKind.OPAQUE or definition.is_available or not is_agreed:
+    needs_majority = level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL)
+    if definition.state is not StateKind.OPAQUE or definition.is_available or not needs_majority:
         raise RegistrationRefused(
             f"actor {definition.address}: a projection needs an opaque state, the placement owner, and writes at "
             "majority or all: otherwise two nodes may apply the same event"

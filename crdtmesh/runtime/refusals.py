@@ -44,7 +44,7 @@ def is_final(failure: CallFailure) -> bool:
     return failure.message.endswith(_FINAL)
 
 
-def told(failure: CallFailure) -> CallFailure:
+def for_caller(failure: CallFailure) -> CallFailure:
     """Returns a failure as callers see it: without the `as_final` mark, and with the refusal in its own field."""
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))

@@ -195,7 +195,7 @@ class Runtime:
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
         if turn.operation_id:
-            self._outbox.note_answer(turn, *answer[1:])
+            self._outbox.record_result(turn, *answer[1:])
         return self._turns.results.long_update(turn, answer[3])
 
     def host_finishing(self, host: HostId) -> None:
@@ -372,7 +372,7 @@ class Runtime:
         """
         caller, unsent = self._routes.down(peer)
         if caller is not None:
-            self._router.let_go(caller)
+            self._router.detach_one_way(caller)
             self._router.cancel(caller, list(caller.calls))
             caller.out = None
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
@@ -405,7 +405,7 @@ class Runtime:
         self._subscribers.remote_offers_changed(topics)
         self._remote_offers.replace(offers)
         self._remote_offers.read_only = read_only
-        for actor, _, message in self._conflicts.found(offers):
+        for actor, _, message in self._conflicts.find_new(offers):
             self._conflicts.report(actor, message)
         self._router.names_changed()
         self._channels.names_changed()
@@ -462,7 +462,7 @@ class Runtime:
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
             projections.answered(ticket, is_confirmed=True)
-            self._turns.own_work.read_done(event)
+            self._turns.state_access.read_done(event)
             return
         if isinstance(event, CommitFailed):
             self._loaded(ticket, (ErrorCode.STORAGE_FAILED, f"the node's disk failed: {event.reason:.200}"))
@@ -493,9 +493,9 @@ class Runtime:
         return len(self._lifecycle.activations)
 
     @property
-    def put_out_early(self) -> int:
+    def evicted_count(self) -> int:
         """How many actors were evicted to free capacity."""
-        return self._lifecycle.put_out_early
+        return self._lifecycle.evicted_count
 
     def relieve(self) -> int:
         """Frees memory by evicting up to a tenth of the active actors, if they are idle.
@@ -505,9 +505,9 @@ class Runtime:
         return self._lifecycle.relieve(now_ns=self._kernel.now_ns)
 
     def _loaded(self, ticket: Hashable, problem: tuple[ErrorCode, str] | None, ballot: Ballot | None = None) -> None:
-        own_work = self._turns.own_work
-        activation = own_work.loads.pop(ticket, None)
-        if activation is not None and own_work.loaded(activation, ballot, now_ns=self._kernel.now_ns):
+        state_access = self._turns.state_access
+        activation = state_access.loads.pop(ticket, None)
+        if activation is not None and state_access.loaded(activation, ballot, now_ns=self._kernel.now_ns):
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)
 
     def use_ballots(self, *, has_ballots: bool) -> None:
@@ -515,9 +515,9 @@ class Runtime:
 
         If so, an actor with an opaque state gets one before it runs.
         """
-        own_work = self._turns.own_work
-        if own_work.has_ballots is not has_ballots:
-            own_work.has_ballots = has_ballots
+        state_access = self._turns.state_access
+        if state_access.has_ballots is not has_ballots:
+            state_access.has_ballots = has_ballots
             self._lifecycle.ask_again()
 
     def give_way(self) -> None:
@@ -528,16 +528,16 @@ class Runtime:
         self._in_doubt_writes.fail_all()
         self._lifecycle.ask_again()
 
-    def keep_calls(self, *, are_kept: bool, is_work_kept: bool) -> None:
+    def set_mesh_support(self, *, supports_calls: bool, supports_work: bool) -> None:
         """Enables the durable features that all nodes support. An older node would drop the data of the others.
 
         Args:
-            are_kept: all nodes support durable calls.
-            is_work_kept: all nodes support schedules, jobs, durable messages and histories.
+            supports_calls: all nodes support durable calls.
+            supports_work: all nodes support schedules, jobs, durable messages and histories.
         """
-        self._outbox.are_kept = are_kept
-        if self._kernel.keeps_work is not is_work_kept:
-            self._kernel.keeps_work = is_work_kept
+        self._outbox.all_support_calls = supports_calls
+        if self._kernel.all_support_work is not supports_work:
+            self._kernel.all_support_work = supports_work
             self._channels.offers_changed()
             self._scheduler.owners_changed()
 
@@ -619,7 +619,7 @@ class Runtime:
         if now_ns >= turns.overdue.first_ns:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
-            self._timed_tasks.work_off(now_ns)
+            self._timed_tasks.run_due(now_ns)
         if wall_ms >= scheduler.due_ms:
             scheduler.tick(now_ns=now_ns)
 

@@ -48,7 +48,7 @@ class TimedTasks:
         self._timers = timers
         self._parts = parts
 
-    def work_off(self, now_ns: int) -> None:
+    def run_due(self, now_ns: int) -> None:
         """Runs each `TimedTask` that is due, and re-arms its timer. Leftover work waits for the next loop iteration."""
         while (due := self._timers.pop_due(now_ns)) is not None:
             work, following = self._parts[due[0]]
@@ -70,7 +70,7 @@ class Parts:
         self.messages = DurableMessages(kernel, self.channels, self.instances)
         self.outbox = OutboxCalls(kernel, self.instances, self.messages)
         self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
-        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.own_work.activations)
+        self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
         self.routes = PeerCalls(kernel, self.replies)
         self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.instances)
@@ -127,7 +127,7 @@ class Parts:
             router=self.router,
             replies=self.replies,
         )
-        store = JobStore(kernel, self.scheduler.give_up)
+        store = JobStore(kernel, self.scheduler.add_dead_letter)
         submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
         self.jobs = Jobs(
             kernel,
@@ -138,7 +138,7 @@ class Parts:
             turns=self.turns,
             replies=self.replies,
         )
-        self.scheduler.list.runs_apart = self.jobs.is_running
+        self.scheduler.list.is_job_running = self.jobs.is_running
         self.calls.drop_job = self.jobs.drop
         self.type_rules = TypeRules(kernel.options.type_rules)
         self.conflicts = Conflicts(kernel, self.instances)
@@ -154,7 +154,7 @@ class Parts:
             calls=self.calls,
             publishing=self.publishing,
         )
-        kernel.takers.update(
+        kernel.callbacks.update(
             {
                 Need.PLACE: (self.router.place_one_again,),
                 Need.LATER: (self.scheduler.schedule,),
@@ -172,7 +172,7 @@ class Parts:
             kernel.timers,
             {
                 TimedTask.RETRY: (self.router.retry, self.router.next_retry_ns),
-                TimedTask.RESUME: (self.lifecycle.resume, self.turns.own_work.pauses.next_ns),
+                TimedTask.RESUME: (self.lifecycle.resume, self.turns.state_access.pauses.next_ns),
                 TimedTask.MOVE: (self.lifecycle.move, self.lifecycle.next_move_ns),
                 TimedTask.PASSIVATE: (self.lifecycle.passivate, self.lifecycle.next_idle_ns),
                 TimedTask.DECIDE: (self.in_doubt_writes.tick, self.in_doubt_writes.next_ns),

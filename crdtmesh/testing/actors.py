@@ -22,7 +22,7 @@ from typing import Any, NamedTuple, TypeVar, overload
 from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import told, with_refusal
+from crdtmesh.runtime.refusals import for_caller, with_refusal
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.proxy import ActorProxy
@@ -315,5 +315,5 @@ def _error(failed: pb.TurnFailure) -> CallError:
     """Converts a turn's failure to the error that its caller gets."""
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
     words = with_refusal(failed.message, failed.refusal)
-    failure = told(CallFailure(failed.turn, code, Outcome.NOT_APPLIED, words))
+    failure = for_caller(CallFailure(failed.turn, code, Outcome.NOT_APPLIED, words))
     return error_for(failure.code.name.lower(), failure.message, "not_applied", failure.refusal)

@@ -103,8 +103,8 @@ class ActorWork(Workload):
 
         with suppress(AttributeError):  # compiled cores can't be patched; only plain runs check this
             crons.write = writing  # type: ignore[method-assign]
-        takers = node.engine.runtime._kernel.takers  # private, as in `activations`
-        takers[Need.ACTIVATED] = (*takers[Need.ACTIVATED], activated)
+        callbacks = node.engine.runtime._kernel.callbacks  # private, as in `activations`
+        callbacks[Need.ACTIVATED] = (*callbacks[Need.ACTIVATED], activated)
 
     def lost(self, node: SimulatedNode) -> None:
         """A node's process is gone."""

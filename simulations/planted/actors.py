@@ -61,8 +61,8 @@ def hand_over_without_draining(patch: Patch) -> None:
     def move(self: Lifecycle, activation: Activation, now_ns: int) -> None:
         turns = [*activation.in_flight, *activation.mailbox]
         activation.host.turn_count -= len(activation.in_flight)
-        activation.happen(LifecycleEvent.REDEFINED)
-        activation.happen(LifecycleEvent.DRAINED)
+        activation.transition(LifecycleEvent.REDEFINED)
+        activation.transition(LifecycleEvent.DRAINED)
         self._deactivate(activation)
         self._place_again(turns, now_ns)
 
@@ -77,11 +77,11 @@ def leave_later_calls_to_their_owner(patch: Patch) -> None:
 def keep_one_loser(patch: Patch) -> None:
     """Every losing sibling is saved under its own key."""
 
-    def set_aside(stamp: str, loser: OpaqueState) -> Operation:
+    def save_sibling(stamp: str, loser: OpaqueState) -> Operation:
         del stamp
         return Operation("put", ("last", to_plain(loser)))
 
-    patch.setattr(opaque, "set_aside", set_aside)
+    patch.setattr(opaque, "save_sibling", save_sibling)
 
 
 def send_again_what_was_sent(patch: Patch) -> None:

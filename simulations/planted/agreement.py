@@ -99,12 +99,12 @@ def keep_operation_ids_beside_the_value(patch: Patch) -> None:
     """Rule `ids`: the ids of operations are in the value, and are lost with it."""
     done: set[str] = set()
 
-    def noting(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:
+    def with_operation(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:
         del wall_ms, until_ms
         done.add(operation_id)
         return self
 
-    patch.setattr(Lineage, "noting", noting)
+    patch.setattr(Lineage, "with_operation", with_operation)
     patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: operation_id in done)
 
 

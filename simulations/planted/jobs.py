@@ -103,7 +103,7 @@ def free_a_slot_before_its_handler_has_ended(patch: Patch) -> None:
     """A cancelled handler occupies its slot until it has really ended."""
 
     def busy(host: Host, kind: Kind) -> int:
-        return sum(turn.caller is not None for each in host.apart.get(kind, ()) for turn in each.in_flight)
+        return sum(turn.caller is not None for each in host.concurrent.get(kind, ()) for turn in each.in_flight)
 
     patch.setattr(slots, "_busy", busy)
 

@@ -16,7 +16,7 @@ from crdtmesh.runtime.durable.scheduled_calls import schedule_in
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.durable_calls import DurableCall, plain
+from crdtmesh.runtime.state.durable_calls import DurableCall, stored_call
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage
 from crdtmesh.runtime.turns import results
@@ -66,7 +66,7 @@ def keep_calls_after_they_left_their_state(patch: Patch) -> None:
         memory.setdefault(activation, []).extend(calls)
 
     def end(self: Replies, turn: Turn) -> None:
-        if turn.activation is not None and turn.activation.key is not None and not turn.carried:
+        if turn.activation is not None and turn.activation.key is not None and not turn.to_relay:
             for call in memory.pop(turn.activation, ()):
                 key, operations = call.part(turn.activation.key)
                 self._replica.update(key, operations, ticket=None, wall_ms=self._replica._kernel.wall_ms)
@@ -87,8 +87,8 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
         for turn in turns:  # the actor's next turn carries these outbox calls
             assert turn.activation is not None
             self._move(turn.activation, confirmed.get(turn.activation, set()))
-            confirmed[turn.activation] = {call.name for call in turn.carried}
-            turn.carried = ()
+            confirmed[turn.activation] = {call.name for call in turn.to_relay}
+            turn.to_relay = ()
             self._replies.end_held(turn)
 
     patch.setattr(OutboxRelay, "run", run)
@@ -114,7 +114,7 @@ def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:
             schedule = schedule_in(key, call.call)
             assert schedule is not None
             metadata = {TICK_METADATA: schedule.metadata[TICK_METADATA]}
-            made = plain(schedule.actor, schedule.action, schedule.type_url, schedule.payload, metadata, None)
+            made = stored_call(schedule.actor, schedule.action, schedule.type_url, schedule.payload, metadata, None)
             self._schedules.add(call.at_ms, made, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
         original(self, key, *written, done=done)
 
@@ -137,7 +137,7 @@ def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
         def written(answer: CallFailure | str) -> None:
             if left and answer == STATE_CHANGED:
                 memory[self, key] = left
-                self._schedules.note(self._kernel.wall_ms + 1_500, key)
+                self._schedules.schedule_at(self._kernel.wall_ms + 1_500, key)
             done(answer)
 
         original(self, key, before, after, done=written)

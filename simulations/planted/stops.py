@@ -23,8 +23,8 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
         activation = self._lifecycle.activations.get(address)
         if activation is not None and activation.phase is Phase.ACTIVE:
             activation.host.turn_count -= len(activation.in_flight)
-            activation.happen(LifecycleEvent.REDEFINED)
-            activation.happen(LifecycleEvent.DRAINED)
+            activation.transition(LifecycleEvent.REDEFINED)
+            activation.transition(LifecycleEvent.DRAINED)
             self._lifecycle._deactivate(activation)
         original(self, turn, address, now_ns)
 

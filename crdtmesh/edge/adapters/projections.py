@@ -38,7 +38,7 @@ def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefi
     is_agreed = not definition.is_available and (level is None or level.kind in (LevelKind.MAJORITY, LevelKind.ALL))
     if projection.sourceable and definition.state is StateKind.OPAQUE and is_agreed and not definition.history_ms:
         kept_ms = _kept_ms(projection.events_retention_strategy)
-        return replace(definition, history_ms=kept_ms, tells_states=True)
+        return replace(definition, history_ms=kept_ms, records_states=True)
     return definition
 
 

@@ -29,7 +29,7 @@ from crdtmesh.runtime.messages import (
     CallFailure,
     ReplyColumns,
 )
-from crdtmesh.runtime.refusals import told
+from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -145,7 +145,7 @@ class CallStream:
             columns.type_urls += more.type_urls
             columns.payloads += more.payloads
             columns.failures += more.failures
-        failures = [failure_to_proto(told(failure)) for failure in columns.failures]
+        failures = [failure_to_proto(for_caller(failure)) for failure in columns.failures]
         for cut in cuts(columns.payloads):
             urls = columns.type_urls[cut]
             if STATE_REPEATED in urls:

@@ -20,7 +20,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.history.blocks import BLOCK
-from crdtmesh.runtime.state.history.reading import Page, beginning_of, events_after
+from crdtmesh.runtime.state.history.reading import Page, base_snapshot_of, events_after
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -112,7 +112,7 @@ def _response(
     if page.begin:
         response.beginning.place = page.begin
     # The snapshot at sequence number 0 is the state that the actor had before its history began.
-    if request.after < max(page.begin, 1) and (state := beginning_of(engine.replica, key, page)) is not None:
+    if request.after < max(page.begin, 1) and (state := base_snapshot_of(engine.replica, key, page)) is not None:
         response.beginning.state.type_url, response.beginning.state.value = state
     return response
 

@@ -12,7 +12,7 @@ from crdtmesh.engine.engine import Engine
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import told
+from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
@@ -87,6 +87,6 @@ def _to_proto(job: Job) -> actors_pb2.JobState:
     if job.answer is not None and job.answer[0]:
         state.answer.type_url, state.answer.value = job.answer
     if job.failure is not None:
-        state.failure.CopyFrom(failure_to_proto(told(job.failure)))
+        state.failure.CopyFrom(failure_to_proto(for_caller(job.failure)))
         state.traceback = job.traceback if job.traceback and is_operator(current()) else ""
     return state

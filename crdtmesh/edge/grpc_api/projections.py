@@ -17,7 +17,7 @@ from crdtmesh.runtime.durable.projection_lag import start_of, unapplied
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
+from crdtmesh.runtime.state.history.reading import events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -62,7 +62,7 @@ async def rebuild_projection(
         # The projection may already have restarted, but the first response must report the total.
         places = live_lineage(engine.replica.written(following.state)).places if request.until_ms else b""
         for source in sources:
-            last = place_before(engine.replica, source, until_ms)
+            last = last_event_before(engine.replica, source, until_ms)
             progress.pending += unapplied(engine.replica, following, source, last, 0, places).events
     return progress
 

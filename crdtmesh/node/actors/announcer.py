@@ -78,8 +78,8 @@ class Announcer:
         self.announcements.set_live(starts, abilities, read_only, lost)
         self._refresh()
         self._update_features()
-        has_said = self._has_announced or self.announcements.has_said(self._node)
-        if not has_said and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
+        has_announced = self._has_announced or self.announcements.lists_all_abilities(self._node)
+        if not has_announced and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
             self.announce()  # otherwise peers would assume an older version whenever this node is away
 
     def entry_changed(self, key: EntryKey) -> None:
@@ -116,8 +116,8 @@ class Announcer:
         self.forgetful = self.announcements.without(Ability.CALLS, voters, non_voters)
         self.idle = self.announcements.without(Ability.WORK, voters, non_voters)
         is_known = self.announcements.are_known
-        self._engine.runtime.keep_calls(
-            are_kept=is_known and not self.forgetful, is_work_kept=is_known and not self.idle
+        self._engine.runtime.set_mesh_support(
+            supports_calls=is_known and not self.forgetful, supports_work=is_known and not self.idle
         )
         self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, non_voters)
         self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)

@@ -2,14 +2,13 @@
 
 A *task* is written once, with the state of the turn that requested it, and is then only removed. Every node stores all
 tasks. Calls and messages share one delivery core. Jobs (`jobs`) have their own owners and slots, but use the same
-lease, retry decision and dead letters. In this package a `Partition` is not a network partition: it is the list of due
-tasks for one target actor.
+lease, retry decision and dead letters.x
 
-    task            `ScheduledCall`, `Partition`, and the `Source` protocol
+    task            `ScheduledCall`, `TaskList`, and the `Source` protocol
     scheduler       due times; routes changed entries to the other components
     call_queue      the source of calls; `messages` has the source of messages
     ownership       which node runs a queue; `witnesses` confirms that an owner is missing
-    dispatcher      in-flight limits and the start of tasks; `parking` holds the partitions that must wait
+    dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait
     retry           the retry decision; `attempts` counts failures and isolates poison tasks
     completions     removals in batches, reply calls, and `dead_letters`
     call_commands   list, retry, drop and cancel, with `call_index`, `call_list` and `cancellation`
@@ -17,12 +16,12 @@ tasks for one target actor.
 The normal life of a delayed call, which node A accepts and node B owns:
 
     A               stores the call, acknowledges it, and replicates it
-    every node      puts the call into its actor's partition when the voters' clock reaches its due time
+    every node      puts the call into its actor's task list when the voters' clock reaches its due time
     B ──► voters    renews its lease twice per second (`replication.quorum.lease`)
     B ──► voters    once per queue: writes its name into the queue's register, then catches up
     B ──► host      runs the turn; an opaque state records the task as applied (`turns.task_pins`)
     B               removes the call, batched with calls that ended within 20 ms, and replicates the removal
-    other nodes     drop the call from their partitions; they have done no other work for it
+    other nodes     drop the call from their task lists; they have done no other work for it
 
 `docs/concepts/guarantees.md` has the contract, and `tests/simulation/durable_work_model.py` models its rules.
 """

@@ -16,7 +16,7 @@ from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 
 SUSPECT_LOSSES: Final = 2
 
@@ -42,10 +42,10 @@ class Failures:
         is_transient: its last failure was transient, so the pause ends early if a host connects or leaves.
     """
 
-    __slots__ = ("attempts", "is_transient", "losses", "partition", "reason", "retry_ns", "task")
+    __slots__ = ("attempts", "is_transient", "losses", "reason", "retry_ns", "task", "task_list")
 
-    def __init__(self, partition: Partition, task: ScheduledCall) -> None:
-        self.partition = partition
+    def __init__(self, task_list: TaskList, task: ScheduledCall) -> None:
+        self.task_list = task_list
         self.task = task
         self.attempts = self.losses = self.retry_ns = 0
         self.reason = ""
@@ -70,11 +70,11 @@ class Attempts:
         """Returns the failures of a task, or None if it has had none."""
         return self._failures.get(key)
 
-    def of(self, partition: Partition, task: ScheduledCall) -> Failures:
+    def of(self, task_list: TaskList, task: ScheduledCall) -> Failures:
         """Returns the failure record of a task, creating an empty record if it has none."""
         failures = self._failures.get(task.key)
         if failures is None:
-            failures = self._failures[task.key] = Failures(partition, task)
+            failures = self._failures[task.key] = Failures(task_list, task)
             self._by_actor[task.actor] += 1
         return failures
 

@@ -100,7 +100,7 @@ class CallCommands:
 
         for node in sorted(self._routes.reachable):
             awaited += 1
-            self._workflows.learn(node, CALLS, received, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
+            self._workflows.query(node, CALLS, received, timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns)
         received(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
@@ -154,7 +154,7 @@ class CallCommands:
 
         for node in sorted(self._routes.reachable):
             answer = partial(received, node)
-            self._workflows.learn(
+            self._workflows.query(
                 node, CALLS, answer, payload=name.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
             )
         received("", self._list.local_report().encode() if self._scheduler.projections.retry(name) else b"")
@@ -210,8 +210,8 @@ class CallCommands:
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
-        if far := self._scheduler.cancellation.far(system, name):
-            rows = [row_of(call, call.key, WAITING, 0, "")._replace(id=id_of(call.key)) for call in far]
+        if distant := self._scheduler.cancellation.far_from_due(system, name):
+            rows = [row_of(call, call.key, WAITING, 0, "")._replace(id=id_of(call.key)) for call in distant]
             self._cancel(turn, rows, forbids)
             return
         turn.phase = TurnPhase.HELD
@@ -278,7 +278,7 @@ class CallCommands:
                 done(rows, answered)
 
         for node in sorted(self._routes.reachable):
-            self._workflows.learn(
+            self._workflows.query(
                 node, CALLS, received, payload=request.encode(), timeout_ms=PEER_TIMEOUT_MS, now_ns=self._kernel.now_ns
             )
         received(b"")

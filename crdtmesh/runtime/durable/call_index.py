@@ -78,7 +78,7 @@ class CallIndex:
         found = self._jobs.get(job)
         return None if found is None else call_key_of(job, found[0])
 
-    def work_off(self, most: int) -> None:
+    def index_pending(self, most: int) -> None:
         """Indexes up to this many of the calls that are not indexed yet."""
         for _ in range(min(most, len(self._pending))):
             key = self._pending.popitem()[0]
@@ -100,7 +100,7 @@ class CallIndex:
 
     def keys(self, name: str) -> tuple[EntryKey, ...]:
         """Returns the keys of the calls whose stored id (`id_of`) or caller-assigned id is `name`."""
-        self.work_off(len(self._pending))
+        self.index_pending(len(self._pending))
         keys, of_job = self._by_id.get(name, ()), self._key_of_job(name)
         return keys if of_job is None else (of_job, *keys)
 
@@ -111,14 +111,14 @@ class CallIndex:
 
     def items(self) -> Iterator[tuple[EntryKey, Indexed]]:
         """Yields (key, indexed fields) for every stored call."""
-        self.work_off(len(self._pending))
+        self.index_pending(len(self._pending))
         yield from self._calls.items()
         for job, (at_ms, indexed) in self._jobs.items():
             yield call_key_of(job, at_ms), indexed
 
     def totals(self) -> Mapping[tuple[CallKind, ActorAddress, str], int]:
         """Returns the number of calls by kind, actor or template, and action."""
-        self.work_off(len(self._pending))
+        self.index_pending(len(self._pending))
         return self._totals
 
 

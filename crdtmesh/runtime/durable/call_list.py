@@ -141,7 +141,7 @@ class CallList:
     """Builds the lists and counts of durable work that operators see.
 
     Attributes:
-        runs_apart: takes the key of a job's call, and returns whether that job is running.
+        is_job_running: takes the key of a job's call, and returns whether that job is running.
     """
 
     def __init__(
@@ -165,7 +165,7 @@ class CallList:
         self._dead_letters = dead_letters
         self._crons, self._timers, self._projections = recurring
         self._message_ids: dict[str, EntryKey] = {}
-        self.runs_apart: Callable[[EntryKey], bool] = lambda _: False
+        self.is_job_running: Callable[[EntryKey], bool] = lambda _: False
 
     def local_report(self) -> LocalCallReport:
         """Returns the timers and attempts that only this node knows."""
@@ -264,7 +264,7 @@ class CallList:
         return keys
 
     def _is_running(self, key: EntryKey, report: LocalCallReport) -> bool:
-        return report.attempts.get(id_of(key), (False,))[0] or (bool(job_in(key)) and self.runs_apart(key))
+        return report.attempts.get(id_of(key), (False,))[0] or (bool(job_in(key)) and self.is_job_running(key))
 
     def _waiting_row(self, call: ScheduledCall, report: LocalCallReport) -> ListedCall:
         _, reason, again_ms = report.attempts.get(id_of(call.key), (False, "", 0))

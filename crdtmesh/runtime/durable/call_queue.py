@@ -11,7 +11,7 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
@@ -50,12 +50,12 @@ class CallQueue:
     def __init__(self, kernel: Kernel, calls: ScheduledCalls) -> None:
         self._kernel = kernel
         self._calls = calls
-        self._ready: dict[Partition, _Ready] = {}
+        self._ready: dict[TaskList, _Ready] = {}
         self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
-        # For each due call: its partition, its time in the heap, and its key in `by_action`.
-        self._due: dict[EntryKey, tuple[Partition, int, tuple[ActorAddress, str]]] = {}
+        # For each due call: its task list, its time in the heap, and its key in `by_action`.
+        self._due: dict[EntryKey, tuple[TaskList, int, tuple[ActorAddress, str]]] = {}
         self._taken: set[EntryKey] = set()
-        self._woken: dict[Partition, None] = {}
+        self._woken: dict[TaskList, None] = {}
 
     def add(self, call: ScheduledCall) -> None:
         """Queues a call that has become due."""
@@ -64,16 +64,16 @@ class CallQueue:
         now_ms = self._kernel.agreed_ms
         # `order_ms` only decides the order within the queue. It is capped, because a call without a delay may carry a
         # time from a clock that was far ahead, and would then stay last in line for that long.
-        partition, order_ms = Partition(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
+        task_list, order_ms = TaskList(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
         action = declared_as(call.actor), call.action
         # A due time in 1970 means "at once", so such a call's wait starts now.
         waits_ms = min(call.asked_ms, now_ms) if order_ms > _DAY_MS else now_ms
         self.by_action.setdefault(action, OrderedDict())[call.key] = waits_ms
-        ready = self._ready.setdefault(partition, _Ready())
+        ready = self._ready.setdefault(task_list, _Ready())
         ready.count += 1
         heappush(ready.heap, (order_ms, call.key))
-        self._due[call.key] = partition, order_ms, action
-        self._woken[partition] = None
+        self._due[call.key] = task_list, order_ms, action
+        self._woken[task_list] = None
 
     def remove(self, key: EntryKey) -> None:
         """Forgets a call that was completed, cancelled or dead-lettered. Complexity: O(1), amortised."""
@@ -93,9 +93,9 @@ class CallQueue:
             ready.heap = [item for item in ready.heap if item[1] in self._due]
             heapify(ready.heap)
 
-    def overdue(self, partition: Partition, before_ms: int, most: int) -> list[EntryKey]:
+    def overdue(self, task_list: TaskList, before_ms: int, most: int) -> list[EntryKey]:
         """Returns up to `most` of an actor's queued calls that have been waiting since before `before_ms`."""
-        ready = self._ready.get(partition)
+        ready = self._ready.get(task_list)
         while ready is not None and ready.heap and ready.heap[0][1] not in self._due:
             heappop(ready.heap)
         keys = [] if ready is None else [key for _, key in ready.heap[:most] if key in self._due]
@@ -103,8 +103,8 @@ class CallQueue:
 
     # --- `Source`
 
-    def take_woken(self) -> Iterable[Partition]:
-        """Returns the actors' lists that have gained due calls or become empty since this was last called."""
+    def take_woken(self) -> Iterable[TaskList]:
+        """Returns the task lists that have gained due calls or become empty since this was last called."""
         woken, self._woken = self._woken, {}
         return woken
 
@@ -112,13 +112,13 @@ class CallQueue:
         """Returns the present time if `take_woken` has something to return; otherwise None."""
         return self._kernel.now_ns if self._woken else None
 
-    def has_tasks(self, partition: Partition) -> bool:
+    def has_tasks(self, task_list: TaskList) -> bool:
         """Whether an actor has due calls, including calls that the dispatcher has already taken."""
-        return partition in self._ready
+        return task_list in self._ready
 
-    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+    def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
         """Hands out up to `most` due calls, oldest first. With `only_own`, only calls submitted at this node."""
-        ready, now_ms = self._ready[partition], self._kernel.agreed_ms
+        ready, now_ms = self._ready[task_list], self._kernel.agreed_ms
         while ready.foreign and not only_own:
             heappush(ready.heap, ready.foreign.pop())
         found: list[ScheduledCall] = []
@@ -130,7 +130,7 @@ class CallQueue:
             due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
             if due_ms > now_ms:  # it was queued too early, by a wrong clock that has since been corrected
                 self.remove(key)
-                self._calls.note(due_ms, key)
+                self._calls.schedule_at(due_ms, key)
             elif only_own and not self._is_own(key):
                 ready.foreign.append((order_ms, key))
             else:
@@ -138,18 +138,18 @@ class CallQueue:
                 found.append(call)
         return found
 
-    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+    def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
         """Returns no metadata for the attempt, because a call needs no particular host."""
         return {}
 
-    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+    def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
         """Does nothing, because the queue keeps no record of attempts."""
 
-    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+    def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
         """Queues a call again that the dispatcher had taken, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
-            heappush(self._ready[partition].heap, (self._due[task.key][1], task.key))
+            heappush(self._ready[task_list].heap, (self._due[task.key][1], task.key))
 
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether a call is still stored at this node."""

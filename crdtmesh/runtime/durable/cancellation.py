@@ -40,7 +40,7 @@ class Cancellation:
         self._index = index
         self._dispatcher = dispatcher
 
-    def far(self, system: str, call_id: str) -> list[ScheduledCall]:
+    def far_from_due(self, system: str, call_id: str) -> list[ScheduledCall]:
         """Returns the calls with this caller-assigned id if all are due more than `FAR_MS` from now; otherwise [].
 
         Such calls can be removed without asking other nodes whether they have started.

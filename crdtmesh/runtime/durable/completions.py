@@ -20,7 +20,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.state.durable_calls import ANSWERS, plain
+from crdtmesh.runtime.state.durable_calls import ANSWERS, stored_call
 from crdtmesh.runtime.turns.task_pins import TaskPins, pin_of
 
 CLEAR_BATCH_NS: Final = 20_000_000
@@ -124,6 +124,6 @@ class Completions:
         if isinstance(answer, CallFailure):
             metadata[FAILURE_METADATA] = reason_of(answer)
         type_url = NO_PAYLOAD if isinstance(answer, CallFailure) or answer == STATE_REPEATED else answer
-        call = plain(task.caller, action, type_url, payload, metadata, task.actor)
+        call = stored_call(task.caller, action, type_url, payload, metadata, task.actor)
         now_ms = self._kernel.agreed_ms
         self._calls.add(now_ms, call, wall_ms=self._kernel.wall_ms, now_ms=now_ms)

@@ -16,7 +16,7 @@ from crdtmesh.runtime.durable.cron_progress import (
     tick_name,
 )
 from crdtmesh.runtime.messages import NOOP_URL
-from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, DurableCall, plain
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, DurableCall, stored_call
 
 _NAME_BYTES: Final = 12
 
@@ -74,7 +74,7 @@ class CronSchedule(NamedTuple):
         name = tick_name(self.key, tick_ms)
         metadata = {**self.metadata, OPERATION_METADATA: name, TICK_METADATA: self.times.text(tick_ms)}
         about = CallDetails(CallKind.SCHEDULE, self.by)
-        call = plain(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
+        call = stored_call(self.actor, self.action, self.type_url, self.payload, metadata, self.actor, about)
         return DurableCall(tick_ms, name, values.encode(call))
 
 

@@ -186,7 +186,7 @@ class CronSchedules:
             self._bucket_changed(key, read_bucket(value))
             if calls:
                 # Check later, in case the writer stops before it has relayed these calls.
-                self._schedules.again(key, now_ns=self._kernel.now_ns)
+                self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             return
         known, bucket, name = self._find(key), self._buckets.setdefault(bucket_of(key), _Bucket()), name_in_bucket(key)
         if known is not None and known.value == value:
@@ -199,7 +199,7 @@ class CronSchedules:
             self._kernel.replica.require_format(6)
         bucket.schedules[name] = key
         known = self._known.setdefault(schedule.actor, {})[key] = _CachedSchedule(value, schedule)
-        self._note_next(key, known, bucket.taken.get(name, NO_PROGRESS))
+        self._schedule_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
     def _stored(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
         """Returns the value of a schedule or a bucket, and the calls that are still embedded in it (its outbox)."""
@@ -214,9 +214,9 @@ class CronSchedules:
             schedule = bucket.schedules.get(name) if before.get(name) != each else None
             known = None if schedule is None else self._find(schedule)
             if schedule is not None and known is not None:
-                self._note_next(schedule, known, each)
+                self._schedule_next(schedule, known, each)
 
-    def _note_next(self, key: EntryKey, known: _CachedSchedule, taken: CronProgress) -> None:
+    def _schedule_next(self, key: EntryKey, known: _CachedSchedule, taken: CronProgress) -> None:
         """Records when a schedule is due next. A schedule without a further occurrence has ended."""
         last_ms = self._last_ms(known, taken)
         known.schedule = known.schedule._replace(last_ms=last_ms)
@@ -227,7 +227,7 @@ class CronSchedules:
             self._forget(key)
         else:
             known.due_ms = due_ms
-            self._schedules.note(due_ms, key)
+            self._schedules.schedule_at(due_ms, key)
 
     def _last_ms(self, known: _CachedSchedule, taken: CronProgress) -> int:
         """Returns the time from which to search for the next occurrence. Times from a wrong clock are ignored."""
@@ -248,7 +248,7 @@ class CronSchedules:
         """Restarts the schedules whose progress is in the future, after the clock has gone back."""
         self._highest_ms = 0
         for key, known in [pair for found in self._known.values() for pair in found.items()]:
-            self._note_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
+            self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
 
     def _forget(self, key: EntryKey) -> None:
         self._unoffered_ns.pop(key, None)
@@ -262,7 +262,7 @@ class CronSchedules:
 
     def can_store(self, times: CronTimes) -> bool:
         """Whether all nodes support this kind of schedule. An older node would never run an `@every` schedule."""
-        return self._kernel.keeps_work and (self._kernel.records_owners or not times.is_interval)
+        return self._kernel.all_support_work and (self._kernel.records_owners or not times.is_interval)
 
     def declare(self, definition: ActorDefinition) -> None:
         """Creates the declared schedules of an actor that this node owns, and removes undeclared schedules."""
@@ -328,7 +328,7 @@ class CronSchedules:
     def _failed(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         """Reports that no majority has confirmed a write, and retries it after the pause for transient failures."""
         self._report(key, schedule, failure)
-        self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=TRANSIENT_DELAY_MS * MS_NS)
+        self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=TRANSIENT_DELAY_MS * MS_NS)
 
     def _report(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         if key not in self.problems and schedule is not None:
@@ -349,7 +349,7 @@ class CronSchedules:
                 bucket = bucket_of(key)
                 self._buckets[bucket].due[key] = self._ready[bucket] = None
             else:  # it is not due, so set its wake-up again; none is left if the clock was set back
-                self._schedules.note(known.due_ms, key)
+                self._schedules.schedule_at(known.due_ms, key)
         elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
             self.change(key, self._declared[key])
 
@@ -363,7 +363,7 @@ class CronSchedules:
             if key in self._taking:
                 continue
             if not self._owns(proposer_of(key)):
-                self._put_off(self._buckets[key])
+                self._postpone(self._buckets[key])
             elif self._kernel.lease.is_current:
                 self._take(key, self._buckets[key])
             else:
@@ -388,13 +388,13 @@ class CronSchedules:
         self._ready.update(self._waiting)
         self._waiting.clear()
 
-    def _put_off(self, bucket: _Bucket) -> None:
+    def _postpone(self, bucket: _Bucket) -> None:
         """Rechecks a bucket's due schedules later, because another node is responsible or their actor has no host."""
         due, bucket.due = bucket.due, {}
         for key in due:
-            self._schedules.again(key, now_ns=self._kernel.now_ns)
+            self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             if (known := self._find(key)) is not None:
-                self._look_for_offers(key, known.schedule)
+                self._remove_if_orphaned(key, known.schedule)
 
     def _take(self, key: EntryKey, bucket: _Bucket) -> None:
         """Advances a bucket's due schedules to their latest occurrences and stores their calls, atomically."""
@@ -415,7 +415,7 @@ class CronSchedules:
             progress = taken.get(name, NO_PROGRESS)
             tick_ms = schedule.times.latest(self._last_ms(known, progress), self._kernel.agreed_ms)
             if tick_ms is None:
-                self._note_next(schedule_key, known, progress)
+                self._schedule_next(schedule_key, known, progress)
                 continue
             call_ms = 0 if self._is_ahead(progress.call_ms) else progress.call_ms
             if not self._is_in_flight(key, schedule_key, call_ms):
@@ -445,7 +445,7 @@ class CronSchedules:
 
     def _taken(self, bucket: EntryKey, ticks: Mapping[EntryKey, CronSchedule], answer: CallFailure | str) -> None:
         if isinstance(answer, CallFailure):
-            self._schedules.again(bucket, now_ns=self._kernel.now_ns)
+            self._schedules.schedule_after(bucket, now_ns=self._kernel.now_ns)
             for key, schedule in ticks.items():
                 self._failed(key, schedule, answer)
         else:
@@ -457,7 +457,7 @@ class CronSchedules:
                 self._ready[bucket] = None
         self.take()
 
-    def _look_for_offers(self, key: EntryKey, schedule: CronSchedule) -> None:
+    def _remove_if_orphaned(self, key: EntryKey, schedule: CronSchedule) -> None:
         """Removes a schedule that an actor's code declared, if no node has had a host for that actor for a day."""
         if schedule.by or self._is_offered(schedule.actor):
             self._unoffered_ns.pop(key, None)

@@ -105,14 +105,14 @@ class DeadLetters:
         while len(self._sizes) >= COUNT_MAX or self._size_bytes >= SIZE_BYTES_MAX:
             self.drop(next(iter(self._sizes)), wall_ms=wall_ms)
         try:
-            self._note(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
+            self._write(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
         except (CrdtError, LimitExceeded):
             shortened = call._replace(type_url="", payload=b"")
-            self._note(
+            self._write(
                 shortened, f"{reason[:_REASON_CHARS_MAX]} (its arguments were too large to store)", others, wall_ms
             )
 
-    def _note(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
+    def _write(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
         noted = [Operation("set", ([call.value, wall_ms, reason],))]
         update = Update(given_up(call.key), noted, others, beside=[call.ending], ttl_ms=RETENTION_MS)
         self._replica.apply(update, wall_ms=wall_ms)

@@ -4,8 +4,8 @@ It takes tasks from a `Source` when `Ownership` permits it, and knows no stored 
 gets new tasks, a task ends, or the lease, the hosts or a queue's owner change. A sweep with a fixed budget per second
 covers conditions that depend on time alone, and any missed wake-up.
 
-A *partition* is the list of due tasks for one target actor. A *queue* is the unit of ownership, and contains one or
-more partitions. A *suspect* is a task that may be crashing its hosts (`attempts`).
+A *task list* has the due tasks for one target actor. A *queue* is the unit of ownership, and contains one or more task
+lists. A *suspect* is a task that may be crashing its hosts (`attempts`).
 """
 
 from collections import Counter, deque
@@ -27,7 +27,7 @@ from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of
-from crdtmesh.runtime.durable.task import Partition, ScheduledCall, Source
+from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
@@ -76,10 +76,10 @@ class _Run:
         result: the payload of its reply, if that is needed.
     """
 
-    __slots__ = ("number", "partition", "pinned_in", "queue", "result", "task")
+    __slots__ = ("number", "pinned_in", "queue", "result", "task", "task_list")
 
-    def __init__(self, partition: Partition, queue: Queue, task: ScheduledCall) -> None:
-        self.partition = partition
+    def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
+        self.task_list = task_list
         self.queue = queue
         self.task = task
         self.number = 0
@@ -98,14 +98,14 @@ class _Lane:
 
     def __init__(self) -> None:
         self.count = 0
-        self.blocked: dict[Partition, None] = {}
+        self.blocked: dict[TaskList, None] = {}
 
 
 class Dispatcher:
     """Runs the calls and messages that this node is responsible for.
 
     Args:
-        sources: the source for each kind of partition.
+        sources: the source for each kind of task list.
         terms: the retry defaults and the timeout for each kind of task.
 
     Attributes:
@@ -221,22 +221,22 @@ class Dispatcher:
 
     # --- verbs
 
-    def tick(self) -> list[Partition]:
+    def tick(self) -> list[TaskList]:
         """Starts the tasks that may start now.
 
         Once per second, it also rechecks some of the task lists that this node could not run, and returns these lists.
         """
         now_ns, parking = self._kernel.now_ns, self._parking
         for failures in self.attempts.due(SLICE, now_ns):
-            self._put_back(failures.partition, failures.task)
+            self._put_back(failures.task_list, failures.task)
         # The next suspect goes back to its source, so that the ownership of its queue is checked again.
         if self._suspects and self._suspect is None:
             suspect = self._suspects.popleft()
-            self._put_back(suspect.partition, suspect.task)
+            self._put_back(suspect.task_list, suspect.task)
         for source in self._sources.values():
-            for partition in source.take_woken():
-                parking.wake(partition)
-        probed: list[Partition] = []
+            for task_list in source.take_woken():
+                parking.wake(task_list)
+        probed: list[TaskList] = []
         if now_ns >= self._sweep_ns:
             self._sweep_ns = now_ns + SWEEP_NS
             self.attempts.sweep(SWEEP_MAX, self._is_open)
@@ -282,32 +282,32 @@ class Dispatcher:
         while self._parking.has_ready and budget > 0 and self._in_flight < IN_FLIGHT_MAX:
             budget -= 1 + self._serve(self._parking.next())
 
-    def _serve(self, partition: Partition) -> int:
+    def _serve(self, task_list: TaskList) -> int:
         """Starts as many of an actor's due tasks as ownership and the in-flight limits allow. Returns how many."""
-        source = self._sources[partition.kind]
-        if not source.has_tasks(partition) or self._kernel.replica.is_read_only:
+        source = self._sources[task_list.kind]
+        if not source.has_tasks(task_list) or self._kernel.replica.is_read_only:
             return 0
-        queue = self._ownership.queue_of(partition)
+        queue = self._ownership.queue_of(task_list)
         permit = self._ownership.permit(queue, is_busy=queue.name in self._busy)
         if permit is Permit.ALL:
             self._parking.wake_queue(queue.name)
         else:
-            self._parking.park(partition, queue.name)
+            self._parking.park(task_list, queue.name)
         if permit is Permit.NONE:
             return 0
-        lane = self._lanes.get(partition.actor)
+        lane = self._lanes.get(task_list.actor)
         room = min(self._per_actor_max - (0 if lane is None else lane.count), IN_FLIGHT_MAX - self._in_flight)
-        tasks = source.take(partition, room, only_own=permit is Permit.OWN) if room > 0 else []
+        tasks = source.take(task_list, room, only_own=permit is Permit.OWN) if room > 0 else []
         if tasks:
             self._ownership.stand_in(queue)
         for task in tasks:
-            self._admit(_Run(partition, queue, task))
+            self._admit(_Run(task_list, queue, task))
         if len(tasks) >= room:
-            lane = self._lanes.get(partition.actor)
+            lane = self._lanes.get(task_list.actor)
             if lane is not None and lane.count >= self._per_actor_max:
-                lane.blocked[partition] = None
+                lane.blocked[task_list] = None
             else:
-                self._parking.wake(partition)
+                self._parking.wake(task_list)
         return len(tasks)
 
     def _admit(self, run: _Run) -> None:
@@ -316,7 +316,7 @@ class Dispatcher:
             return  # it was removed and stored again while running; the running attempt decides its outcome
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
         if withheld_ns > self._kernel.now_ns:
-            self.attempts.pause(self.attempts.of(run.partition, run.task), withheld_ns)
+            self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
         elif not self.attempts.is_suspect(key):
             self._start(run)
         elif self._suspect is None:
@@ -332,13 +332,13 @@ class Dispatcher:
         self._in_flight += 1
         self._lanes.setdefault(task.actor, _Lane()).count += 1
         metadata, failures, guard = task.metadata, self.attempts.find(task.key), None
-        if routing := self._sources[run.partition.kind].started(run.partition, task):
+        if routing := self._sources[run.task_list.kind].started(run.task_list, task):
             metadata = {**metadata, **routing}
         if failures is not None and failures.attempts:
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
         if run.queue.needs_majority and kernel.records_owners and OPERATION_METADATA in metadata:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
-            is_open = partial(self._sources[run.partition.kind].is_open, task)
+            is_open = partial(self._sources[run.task_list.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
         # If a turn requested this call with a job id, the call must submit the job instead of running the action. A
         # nonzero `scheduled_ms` makes the router do that.
@@ -366,15 +366,15 @@ class Dispatcher:
             return False
         self._leave(run)
         self._release(run)
-        self._put_back(run.partition, run.task)
+        self._put_back(run.task_list, run.task)
         return True
 
-    def _put_back(self, partition: Partition, task: ScheduledCall) -> None:
-        self._sources[partition.kind].put_back(partition, task)
-        self._parking.wake(partition)
+    def _put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
+        self._sources[task_list.kind].put_back(task_list, task)
+        self._parking.wake(task_list)
 
     def _is_open(self, failures: Failures) -> bool:
-        return self._sources[failures.partition.kind].is_open(failures.task)
+        return self._sources[failures.task_list.kind].is_open(failures.task)
 
     # --- ending
 
@@ -396,14 +396,14 @@ class Dispatcher:
 
     def _leave(self, run: _Run, failure: CallFailure | None = None) -> None:
         """Frees the capacity that a task used while it was in flight."""
-        self._sources[run.partition.kind].ended(run.partition, run.task, failure)
+        self._sources[run.task_list.kind].ended(run.task_list, run.task, failure)
         run.number, self._has_news = 0, True
         self._in_flight -= 1
         lane = self._lanes[run.task.actor]
         lane.count -= 1
         blocked, lane.blocked = lane.blocked, {}
-        for partition in blocked:
-            self._parking.wake(partition)
+        for task_list in blocked:
+            self._parking.wake(task_list)
         if not lane.count:
             del self._lanes[run.task.actor]
         if self._suspect == run.task.key:
@@ -431,12 +431,12 @@ class Dispatcher:
         lost, self._lost = self._lost, []
         culprit = self.attempts.culprit([run.task.key for run, _ in lost])
         for run, failure in lost:
-            self.attempts.of(run.partition, run.task).losses += 1
+            self.attempts.of(run.task_list, run.task).losses += 1
             self._failed(run, failure, is_charged=run.task.key == culprit)
 
     def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         """Pauses a task that has failed until its next attempt, or makes it a dead letter."""
-        task, failures = run.task, self.attempts.of(run.partition, run.task)
+        task, failures = run.task, self.attempts.of(run.task_list, run.task)
         is_open = self._is_open(failures)
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
         if retry is None:

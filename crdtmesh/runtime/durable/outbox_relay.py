@@ -49,13 +49,13 @@ class OutboxRelay:
         confirmed: dict[Activation, set[str]] = {}
         for turn in turns:
             assert turn.activation is not None
-            confirmed.setdefault(turn.activation, set()).update(call.name for call in turn.carried)
+            confirmed.setdefault(turn.activation, set()).update(call.name for call in turn.to_relay)
         has_moved = {activation: self._move(activation, names) for activation, names in confirmed.items()}
         for turn in turns:
             assert turn.activation is not None
-            carried, turn.carried = turn.carried, ()
+            to_relay, turn.to_relay = turn.to_relay, ()
             name = self._outbox.turn_name(turn)
-            if not any(call.name.startswith(name) for call in carried):
+            if not any(call.name.startswith(name) for call in to_relay):
                 self._replies.end_held(turn)
             elif has_moved[turn.activation]:
                 turn.run = None

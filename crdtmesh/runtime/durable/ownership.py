@@ -31,7 +31,7 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, Kind, StateKind
-from crdtmesh.runtime.durable.task import Partition
+from crdtmesh.runtime.durable.task import TaskList
 from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
@@ -156,9 +156,9 @@ class Ownership:
         for key in kernel.replica.keys(MESH_SYSTEM, _STAND_IN_PREFIX):
             self._read_stand_in(key)
 
-    def queue_of(self, partition: Partition) -> Queue:
-        """Returns the queue that a partition belongs to."""
-        system, name, _ = actor = partition.actor
+    def queue_of(self, task_list: TaskList) -> Queue:
+        """Returns the queue, that is, the unit of ownership, that contains an actor's tasks."""
+        system, name, _ = actor = task_list.actor
         is_pool = self._instances.kind(ActorAddress(system, name)) is Kind.POOLED
         actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
         if self._needs_majority(actor):

@@ -1,65 +1,71 @@
-"""Tracks which partitions the dispatcher serves next, and which are parked.
+"""Tracks which task lists the dispatcher serves next, and which are parked.
 
-A *partition* is the list of due tasks for one target actor. It is *parked* while this node may not run all its tasks,
-usually because another node owns its queue (`ownership`).
+A *task list* has the due tasks for one target actor. It is *parked* while this node may not run all its tasks, usually
+because another node owns its queue (`ownership`).
 """
 
 from collections import OrderedDict
 
-from crdtmesh.runtime.durable.task import Partition
+from crdtmesh.runtime.durable.task import TaskList
 
 
 class Parking:
-    """Ready and parked partitions. Parked partitions are grouped by queue, and cost no work until they are woken."""
+    """Tracks which actors' due tasks the dispatcher should try to start, and which it has set aside (*parked*).
+
+    A task list is parked while this node may not run its tasks. It costs no work until its queue is woken.
+    """
 
     def __init__(self) -> None:
-        self._ready: OrderedDict[Partition, None] = OrderedDict()
-        self._parked: OrderedDict[str, dict[Partition, None]] = OrderedDict()
-        self._queue_of: dict[Partition, str] = {}
+        self._ready: OrderedDict[TaskList, None] = OrderedDict()
+        self._parked: OrderedDict[str, dict[TaskList, None]] = OrderedDict()
+        self._queue_of: dict[TaskList, str] = {}
 
     @property
     def has_ready(self) -> bool:
-        """Whether `next` has a partition to return."""
+        """Whether any actor's due tasks are waiting for the dispatcher to try them, so that `next` may be called."""
         return bool(self._ready)
 
     @property
     def has_parked(self) -> bool:
-        """Whether any partition is parked."""
+        """Whether any actor's due tasks are set aside, because this node may not run them now."""
         return bool(self._parked)
 
-    def wake(self, partition: Partition) -> None:
-        """Queues a partition to be served."""
-        self._ready[partition] = None
+    def wake(self, task_list: TaskList) -> None:
+        """Asks the dispatcher to try to start the tasks in a list."""
+        self._ready[task_list] = None
 
     def wake_queue(self, name: str) -> None:
-        """Queues the parked partitions of a queue to be served."""
-        for partition in self._parked.pop(name, {}):
-            del self._queue_of[partition]
-            self._ready[partition] = None
+        """Asks the dispatcher to retry the task lists that were set aside for a queue, whose owner may have changed."""
+        for task_list in self._parked.pop(name, {}):
+            del self._queue_of[task_list]
+            self._ready[task_list] = None
 
     def wake_all(self) -> None:
-        """Queues all parked partitions to be served."""
+        """Asks the dispatcher to retry all task lists that were set aside."""
         for name in list(self._parked):
             self.wake_queue(name)
 
-    def next(self) -> Partition:
-        """Returns the partition that has waited longest to be served. It is no longer parked."""
-        partition = self._ready.popitem(last=False)[0]
-        name = self._queue_of.pop(partition, None)
+    def next(self) -> TaskList:
+        """Removes and returns the task list that has waited longest for the dispatcher. It is no longer set aside."""
+        task_list = self._ready.popitem(last=False)[0]
+        name = self._queue_of.pop(task_list, None)
         if name is not None:
-            del self._parked[name][partition]
+            del self._parked[name][task_list]
             if not self._parked[name]:
                 del self._parked[name]
-        return partition
+        return task_list
 
-    def park(self, partition: Partition, name: str) -> None:
-        """Parks a partition that `next` has returned."""
-        self._queue_of[partition] = name
-        self._parked.setdefault(name, {})[partition] = None
+    def park(self, task_list: TaskList, name: str) -> None:
+        """Sets a task list aside until its queue `name` is woken. The list must have come from `next`."""
+        self._queue_of[task_list] = name
+        self._parked.setdefault(name, {})[task_list] = None
 
-    def probe(self, most: int) -> list[Partition]:
-        """Wakes and returns one parked partition from each of up to `most` queues, round-robin."""
-        found: list[Partition] = []
+    def probe(self, most: int) -> list[TaskList]:
+        """Wakes and returns one set-aside task list from each of up to `most` queues, round-robin.
+
+        This periodic probe notices changes of ownership that no event reports.
+        """
+        found: list[TaskList] = []
         for _ in range(min(most, len(self._parked))):
             name = next(iter(self._parked))
             self._parked.move_to_end(name)

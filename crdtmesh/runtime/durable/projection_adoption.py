@@ -15,7 +15,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import Follow
 from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, SINCE_TYPE, ProjectionSource, Track, state_of
 from crdtmesh.runtime.state.history.offsets import all_offsets
-from crdtmesh.runtime.state.history.reading import place_before, tail_in
+from crdtmesh.runtime.state.history.reading import last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 UNKNOWN: Final = -1
@@ -85,7 +85,7 @@ class StoredOffsets:
             by_life.setdefault(life, []).append(offset)
         for life, offsets in by_life.items():
             candidates = heirs.get(life, [])
-            ends = [place_before(self._replica, key, adopted_ms) for _, key, adopted_ms in candidates]
+            ends = [last_event_before(self._replica, key, adopted_ms) for _, key, adopted_ms in candidates]
             if len(candidates) == len(offsets) == 1:
                 ends = offsets
             for (name, _, _), end in zip(candidates, ends, strict=True):

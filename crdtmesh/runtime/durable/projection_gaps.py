@@ -22,7 +22,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.projection_lag import unapplied
 from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, MAP_TYPE, ProjectionSource, Tracks, owner_of
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.state.history.offsets import place_in
+from crdtmesh.runtime.state.history.offsets import offset_in
 from crdtmesh.runtime.state.history.reading import EventsLost, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
@@ -173,7 +173,7 @@ class Gaps:
             for gap in deleted:
                 if (gap.track, gap.followed) == (following.follow.track, following.follow.source):
                     name = following.name_of(address_of(actor.system, gap.source))
-                    offset = place_in(self._replica, following.state, places, name, gap.life)[0]
+                    offset = offset_in(self._replica, following.state, places, name, gap.life)[0]
                     if offset:
                         self.applied(following, EntryKey(actor.system, gap.source, OPAQUE_TYPE), gap.life, 1, offset)
 

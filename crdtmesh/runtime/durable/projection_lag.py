@@ -13,8 +13,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, Tracks
-from crdtmesh.runtime.state.history.offsets import life_of, place_in
-from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
+from crdtmesh.runtime.state.history.offsets import generation_of, offset_in
+from crdtmesh.runtime.state.history.reading import events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 # Bounds the cost of one request for the lag. For each handler, it measures at most this many sources of each kind:
@@ -39,7 +39,7 @@ def start_of(replica: Replica, following: ProjectionSource, source: EntryKey) ->
     since_ms = following.since_ms(replica)
     if since_ms is None:
         return tail_in(replica, source).last
-    return place_before(replica, source, since_ms) if since_ms else 0
+    return last_event_before(replica, source, since_ms) if since_ms else 0
 
 
 def unapplied(
@@ -59,7 +59,7 @@ def unapplied(
     if places is None:
         places = live_lineage(replica.written(following.state)).places
     name = following.name_of(address_of(source.system, source.key))
-    offset = place_in(replica, following.state, places, name, tail.life)[0]
+    offset = offset_in(replica, following.state, places, name, tail.life)[0]
     last = min(last, tail.last)
     if offset is None or offset >= last:
         return Unapplied()
@@ -134,9 +134,9 @@ class LagMeter:
     def _update(self, following: ProjectionSource, backlog: _Backlog | None) -> list[Unapplied]:
         replica = self._replica
         places = live_lineage(replica.written(following.state)).places
-        if backlog is None or backlog.offsets_life not in (0, life_of(places)):
+        if backlog is None or backlog.offsets_life not in (0, generation_of(places)):
             backlog = _Backlog(iter(following.sources(replica)))
-        backlog.offsets_life = life_of(places)
+        backlog.offsets_life = generation_of(places)
         self._backlogs[following] = backlog
         for key in dict.fromkeys(
             [*_first(iter(backlog.behind)), *_first(iter(backlog.changed)), *_first(backlog.unseen)]

@@ -35,7 +35,7 @@ from crdtmesh.runtime.durable.projection_tracks import (
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.history.blocks import EVENTS_MARK
-from crdtmesh.runtime.state.history.offsets import life_of
+from crdtmesh.runtime.state.history.offsets import generation_of
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
@@ -164,16 +164,16 @@ class ProjectionSources:
             if not self.tracks.active(actor):
                 seen = self._seen_actions.setdefault(actor, [])
                 seen += [actions for actions in self.remote_actions(actor) if actions not in seen]
-            if not (self._kernel.keeps_work and self._owns(actor)):
+            if not (self._kernel.all_support_work and self._owns(actor)):
                 self._release(actor)
             elif actor not in self.owned:
                 self.owned[actor] = OwnedProjection(definition, self._kernel.agreed_ms)
-                self._schedules.note(0, tracks_key(actor))
+                self._schedules.schedule_at(0, tracks_key(actor))
 
     def owns(self, following: ProjectionSource) -> bool:
         """Returns True if this node delivers events to a handler."""
         owned = self.owned.get(following.actor)
-        if owned is not None and not (self._kernel.keeps_work and self._owns(following.actor)):
+        if owned is not None and not (self._kernel.all_support_work and self._owns(following.actor)):
             self._release(following.actor)
             return False
         return owned is not None and following in owned.followings
@@ -202,7 +202,7 @@ class ProjectionSources:
             return False
         is_reset = SEPARATOR not in key.key and self._check_reset(ActorAddress(key.system, key.key))
         if SEPARATOR in key.key or self.of(key):
-            self._schedules.note(0, key)
+            self._schedules.schedule_at(0, key)
             return True
         return is_reset
 
@@ -225,7 +225,7 @@ class ProjectionSources:
         return True
 
     def _offsets_life(self, actor: ActorAddress) -> int:
-        return life_of(live_lineage(self._replica.written(state_of(actor))).places)
+        return generation_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
         """Continues to start a projection, after one of its bookkeeping entries has become due.
@@ -260,10 +260,10 @@ class ProjectionSources:
             try:
                 self._write(following.since, [Operation("set", (owned.since_ms,))])
             except ReplicationError:
-                self._schedules.again(following.since, now_ns=self._kernel.now_ns)
+                self._schedules.schedule_after(following.since, now_ns=self._kernel.now_ns)
             return  # the write of the start time triggers this method again
         for key in following.sources(self._replica):
-            self._schedules.note(0, key)
+            self._schedules.schedule_at(0, key)
 
     def _write(self, key: EntryKey, operations: Sequence[Operation]) -> EventRun | None:
         return self._replica.update(key, operations, ticket=None, wall_ms=self._kernel.wall_ms).event
@@ -271,7 +271,7 @@ class ProjectionSources:
     def _resolve_later(self, owned: OwnedProjection) -> None:
         owned.is_resolving = False
         key = tracks_key(owned.definition.address)
-        self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=_RESOLVE_AGAIN_NS)
+        self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=_RESOLVE_AGAIN_NS)
         self._arm()
 
     def _resolve(self, owned: OwnedProjection, is_read: bool) -> None:
@@ -387,7 +387,7 @@ class ProjectionSources:
             owned.adopted = StoredOffsets(self._replica, actor).adopted(tracks)
         self._index()
         for following in owned.followings:
-            self._schedules.note(0, following.since)
+            self._schedules.schedule_at(0, following.since)
         self._arm()
 
 

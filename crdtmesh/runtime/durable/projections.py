@@ -41,7 +41,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state.history.events import Event
-from crdtmesh.runtime.state.history.offsets import EventDelivery, beside, place_in
+from crdtmesh.runtime.state.history.offsets import EventDelivery, offset_in, offset_key
 from crdtmesh.runtime.state.history.reading import Page, events_after, tail_in
 from crdtmesh.runtime.state.linearizable_registers import current, live_lineage
 from crdtmesh.runtime.work_counts import Lag
@@ -226,7 +226,7 @@ class Projections:
             return
         if problem is not None and self._kernel.now_ns < problem.retry_ns:
             now_ns = self._kernel.now_ns
-            self._schedules.again(task.source, now_ns=now_ns, after_ns=problem.retry_ns - now_ns)
+            self._schedules.schedule_after(task.source, now_ns=now_ns, after_ns=problem.retry_ns - now_ns)
             return
         self._lanes[actor] = lane
         lane.batches[task] = _Batch()
@@ -243,7 +243,7 @@ class Projections:
         life = tail_in(self._replica, source).life
         places = live_lineage(self._replica.written(following.state)).places
         name = following.name_of(address_of(*source[:2]))
-        before, is_sure = place_in(self._replica, following.state, places, name, life)
+        before, is_sure = offset_in(self._replica, following.state, places, name, life)
         owned = self.sources.owned.get(following.actor)
         adopted = 0 if before or owned is None else owned.adopted.get((name, life), 0)
         if adopted == UNKNOWN:
@@ -270,7 +270,7 @@ class Projections:
             # may still be replaced by a wanted one, so it must be read again.
             self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
             if self._passed[task][1] > after and found.events[-1][0] < found.last:
-                self._schedules.note(0, task.source)
+                self._schedules.schedule_at(0, task.source)
                 self._arm()
         return found._replace(events=wanted)
 
@@ -290,7 +290,7 @@ class Projections:
         for task, problem in list(self._problems.items()):
             if id_of(task) == name and self.sources.owns(task.following) and not (skips and problem.event is None):
                 self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)
-                self._schedules.note(0, task.source)
+                self._schedules.schedule_at(0, task.source)
                 self._arm()
                 return True
         return False
@@ -323,7 +323,7 @@ class Projections:
         activation = self._activations.get(following.state)
         ballot = 0 if activation is None else activation.claim.ballot.counter
         places = live_lineage(self._replica.written(following.state)).places
-        key = beside(following.state, places, following.name_of(address_of(*source[:2])), life)
+        key = offset_key(following.state, places, following.name_of(address_of(*source[:2])), life)
 
         def go_on(is_confirmed: bool) -> None:
             page = self._page(task)
@@ -454,7 +454,7 @@ class Projections:
         event = before.event if is_skipped else failed
         retry_ns = self._kernel.now_ns + delay_ns
         self._problems[task] = _Problem(failure.message, event, attempts + 1, retry_ns, is_skipped)
-        self._schedules.again(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
+        self._schedules.schedule_after(source, now_ns=self._kernel.now_ns, after_ns=delay_ns)
         self._arm()
 
 

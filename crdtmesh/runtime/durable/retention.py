@@ -80,7 +80,7 @@ class RetentionSweep:
                 self._truncate(state, history_ms, _WRITES_MAX)
         if len(some) == _AT_ONCE:
             self._left[key] = left
-            self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=_PAUSE_NS)
+            self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=_PAUSE_NS)
         else:
             self._left.pop(key, None)
             self._schedule_next(key)
@@ -91,13 +91,13 @@ class RetentionSweep:
             return ()
         kernel = self._kernel
         if last := tail_in(kernel.replica, key).last:
-            kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
+            kernel.delegate(Need.EVENTS_LOST, EventsLost(key, last, True), kernel.now_ns)
         return entries_of(kernel.replica, key)
 
     def _schedule_next(self, key: EntryKey) -> None:
         """Schedules the next sweep."""
         rest_ms = check_interval_ms(self._history_ms[key])
-        self._schedules.again(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
+        self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
 
     def _states(self, system: str, name: str) -> Iterator[EntryKey]:
         yield EntryKey(system, name, OPAQUE_TYPE)

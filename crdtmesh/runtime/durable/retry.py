@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import is_final, told
+from crdtmesh.runtime.refusals import for_caller, is_final
 
 MS_NS: Final = 1_000_000
 
@@ -111,7 +111,7 @@ def decide(
         limit = max(policy.attempts, defaults.policy.attempts)
     elif declared is not None:
         is_retried = failure.code in (ErrorCode.HANDLER_ERROR, ErrorCode.TIMEOUT)
-        limit = declared.attempts if is_retried and not told(failure).refusal and not is_final(failure) else 0
+        limit = declared.attempts if is_retried and not for_caller(failure).refusal and not is_final(failure) else 0
     else:
         limit = policy.attempts if defaults.retries_errors else 0
     attempts += 1
@@ -132,4 +132,4 @@ def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:
 
 def reason_of(failure: CallFailure) -> str:
     """Returns the text that lists of calls and dead letters show for a failure."""
-    return f"{failure.code.name.lower()}: {told(failure).message}"
+    return f"{failure.code.name.lower()}: {for_caller(failure).message}"

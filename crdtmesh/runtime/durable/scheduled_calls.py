@@ -22,7 +22,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.task import PREFIX, TIME_MS_MAX, ScheduledCall, due_time_of
-from crdtmesh.runtime.state.durable_calls import about_in, marked
+from crdtmesh.runtime.state.durable_calls import decode_details, mark_if_immediate
 
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
 
@@ -33,7 +33,7 @@ _TYPE: Final = "LWWRegister"
 _AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
-"""The default pause before `ScheduledCalls.again` makes a key due again.
+"""The default delay of `ScheduledCalls.schedule_after`.
 
 It runs on the monotonic clock, so setting the wall clock back does not extend it.
 """
@@ -47,7 +47,7 @@ CLEARED_BYTES_MAX: Final = 1 << 20
 The operation that removes a message from its set repeats the whole message, so a large batch must be split.
 """
 
-# The number of fields that `durable_calls.plain` writes before the `CallDetails`.
+# The number of fields that `durable_calls.stored_call` writes before the `CallDetails`.
 _CALL_FIELDS: Final = 6
 
 
@@ -77,7 +77,7 @@ class ScheduledCalls:
 
         Args:
             at_ms: the due time, in Unix milliseconds.
-            call: the value that `durable_calls.plain` returns.
+            call: the value that `durable_calls.stored_call` returns.
             now_ms: the voters' clock.
 
         Raises:
@@ -85,7 +85,7 @@ class ScheduledCalls:
             ReplicationError: nothing was stored.
         """
         self._last += 1
-        name = marked(f"{self._run}{self._last:x}", at_ms, now_ms=now_ms)
+        name = mark_if_immediate(f"{self._run}{self._last:x}", at_ms, now_ms=now_ms)
         key = EntryKey(MESH_SYSTEM, f"{PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
         result = self._replica.update(key, [Operation("set", (call,))], ticket=None, wall_ms=wall_ms)
         return key, result.event
@@ -106,16 +106,16 @@ class ScheduledCalls:
                 return 0
         return at_ms
 
-    def note(self, at_ms: int, key: EntryKey) -> None:
+    def schedule_at(self, at_ms: int, key: EntryKey) -> None:
         """Schedules a key: `due` yields it once the voters' clock reaches `at_ms`."""
         heappush(self._due, (at_ms, key))
 
-    def again(self, key: EntryKey, *, now_ns: int, after_ns: int = RECHECK_NS) -> None:
+    def schedule_after(self, key: EntryKey, *, now_ns: int, after_ns: int = RECHECK_NS) -> None:
         """Schedules a key: `due` yields it after a pause on the monotonic clock."""
         heappush(self._again, (now_ns + after_ns, key))
 
     def recheck_times(self) -> dict[EntryKey, int]:
-        """Returns, for each key that was passed to `again`, when it becomes due by the monotonic clock."""
+        """Returns, for each key that was passed to `schedule_after`, when it becomes due by the monotonic clock."""
         return {key: at_ns for at_ns, key in self._again}
 
     def due(self, *, now_ns: int, now_ms: int) -> Iterator[EntryKey]:
@@ -140,7 +140,7 @@ class ScheduledCalls:
         return self._due[0][0] if self._due else None
 
     def next_ns(self) -> int | None:
-        """Returns when the next key that was passed to `again` becomes due, by the monotonic clock; None if none."""
+        """Returns the earliest monotonic time that was set with `schedule_after`; None if there is none."""
         return self._again[0][0] if self._again else None
 
     def find(self, key: EntryKey) -> ScheduledCall | None:
@@ -197,7 +197,7 @@ def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:
         return None
     # The optional details are read separately, because with a starred name in the pattern, mypyc's code would match
     # only lists and not tuples. Calls from older nodes have no details.
-    about = about_in(value[_CALL_FIELDS] if len(value) > _CALL_FIELDS else None)
+    about = decode_details(value[_CALL_FIELDS] if len(value) > _CALL_FIELDS else None)
     match value[:_CALL_FIELDS]:
         case (
             (str(system), str(name), str(parent)),

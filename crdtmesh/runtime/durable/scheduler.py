@@ -33,7 +33,7 @@ from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
 from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
-from crdtmesh.runtime.durable.task import Partition, ScheduledCall, Source
+from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -44,7 +44,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, NOTHING, CallDetails, CallKind, plain
+from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, NOTHING, CallDetails, CallKind, stored_call
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
@@ -120,7 +120,7 @@ class Scheduler:
         )
         kernel.is_missing = self._dispatcher.witnesses.is_missing
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
-        messages.limits.give_up = self.give_up
+        messages.limits.add_dead_letter = self.add_dead_letter
         outbox.calls_named = self.index.named
         self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers(kernel, router.owns)
@@ -132,9 +132,9 @@ class Scheduler:
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
         )
         self.projections = Projections(
-            kernel, self.schedules, workflows, activations=activations, owns=self._is_at_work_for, arm=self._arm
+            kernel, self.schedules, workflows, activations=activations, owns=self._runs_work_of, arm=self._arm
         )
-        self._retention = RetentionSweep(kernel, self.schedules, workflows, self._is_at_work_for)
+        self._retention = RetentionSweep(kernel, self.schedules, workflows, self._runs_work_of)
         # For each component that puts its own keys into the heap of due times: a test for its keys, and its handler.
         self._by_key: Sequence[tuple[Callable[[EntryKey], bool], Callable[[EntryKey], None]]] = (
             (is_cron, self.crons.due),
@@ -266,7 +266,7 @@ class Scheduler:
                 self._arm()
             return
         due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms, has_old_nodes=not self._kernel.records_owners)
-        self.schedules.note(due_ms, key)
+        self.schedules.schedule_at(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
             self._arm()
 
@@ -286,8 +286,8 @@ class Scheduler:
             metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
         try:
-            about = CallDetails(by=extra.by) if self._kernel.keeps_work else NOTHING
-            call = plain(actor, action, type_url, payload, metadata, extra.caller, about)
+            about = CallDetails(by=extra.by) if self._kernel.all_support_work else NOTHING
+            call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)
             self.schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
@@ -297,7 +297,7 @@ class Scheduler:
         turn.has_written = True
         self._replies.hold(turn, NO_PAYLOAD, b"")
 
-    def give_up(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
+    def add_dead_letter(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
         """Makes a task of any kind a dead letter; see `DeadLetters.add`.
 
         Raises:
@@ -317,11 +317,11 @@ class Scheduler:
         for key in self.schedules.due(now_ns=now_ns, now_ms=self._kernel.agreed_ms):
             self._due(key)
         self.crons.take()
-        for partition in self._dispatcher.tick():
-            self._give_up_unknown(partition)
+        for task_list in self._dispatcher.tick():
+            self._dead_letter_unknown(task_list)
         if self.index.has_backlog:
-            self.index.work_off(SLICE)
-        self._note_next()
+            self.index.index_pending(SLICE)
+        self._update_due_ms()
 
     def settle(self) -> None:
         """Writes or batches the completions of the tasks that ended in this loop iteration."""
@@ -341,11 +341,11 @@ class Scheduler:
 
     def _arm(self) -> None:
         """Sets the time of the next `tick`, because something may be due earlier than before."""
-        self._note_next()
+        self._update_due_ms()
         if (next_ns := self.next_ns()) is not None:
             self._kernel.timers.arm_by(TimedTask.SCHEDULE, next_ns)
 
-    def _note_next(self) -> None:
+    def _update_due_ms(self) -> None:
         at_ms, kernel = self.schedules.next_ms(), self._kernel
         self.due_ms = (
             NEVER_NS if at_ms is None or self._router.is_draining else at_ms + kernel.wall_ms - kernel.agreed_ms
@@ -377,14 +377,14 @@ class Scheduler:
             self.cancellation.carry_out(request)
         else:
             self._deferred.add(request.key)
-            self.schedules.again(request.key, now_ns=self._kernel.now_ns)
+            self.schedules.schedule_after(request.key, now_ns=self._kernel.now_ns)
 
-    def _give_up_unknown(self, partition: Partition) -> None:
+    def _dead_letter_unknown(self, task_list: TaskList) -> None:
         """Dead-letters the overdue calls of an actor that no host has declared, on any node."""
-        kernel, actor = self._kernel, partition.actor
+        kernel, actor = self._kernel, task_list.actor
         if kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS:
             return
-        keys = self._queue.overdue(partition, kernel.agreed_ms - UPGRADE_MS_MAX, SLICE // 16)
+        keys = self._queue.overdue(task_list, kernel.agreed_ms - UPGRADE_MS_MAX, SLICE // 16)
         if not keys or not kernel.lease.may_take_over or self._is_declared(actor):
             return
         message = f"no host has declared actor {actor} within a day of the call's due time"
@@ -392,7 +392,7 @@ class Scheduler:
         for call in map(self.schedules.find, keys):
             if call is not None:
                 with suppress(ReplicationError):
-                    self.give_up(call, failure)
+                    self.add_dead_letter(call, failure)
 
     def _is_declared(self, actor: ActorAddress) -> bool:
         instances, absent = self._instances, self._instances.remote_offers.ever_offered
@@ -401,7 +401,7 @@ class Scheduler:
 
     # --- timers
 
-    def _is_at_work_for(self, actor: ActorAddress) -> bool:
+    def _runs_work_of(self, actor: ActorAddress) -> bool:
         """Whether this node runs an actor's projections and history retention.
 
         It must own the actor, and be neither shutting down nor read-only, because it has to store its progress.
@@ -417,7 +417,7 @@ class Scheduler:
             if definition.timers or definition.crons:
                 self._timers.activated(definition, now_ns=self._kernel.now_ns)
                 self._timed.remember(actor, wall_ms=self._kernel.wall_ms)
-            if self._kernel.keeps_work:
+            if self._kernel.all_support_work:
                 self.crons.declare(definition)
 
     def _fire_timer(self, actor: ActorAddress, action: str) -> None:

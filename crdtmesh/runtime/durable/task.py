@@ -1,4 +1,4 @@
-"""The dispatcher's basic types: a task, the partition in which it waits, and the source that stores it."""
+"""The dispatcher's basic types: a task, the task list in which it waits, and the source that stores it."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, Protocol
@@ -11,7 +11,7 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, plain
+from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, stored_call
 
 PREFIX: Final = "schedule\x1f"
 """The key prefix of the calls that are stored in the system `_mesh`."""
@@ -63,11 +63,11 @@ class ScheduledCall(NamedTuple):
     @property
     def value(self) -> PlainValue:
         """The value of the task's entry."""
-        return plain(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
+        return stored_call(self.actor, self.action, self.type_url, self.payload, self.metadata, self.caller, self.about)
 
 
-class Partition(NamedTuple):
-    """Identifies the due tasks that one source has for one target actor. They are handed out oldest first.
+class TaskList(NamedTuple):
+    """Identifies the due calls, or the due messages, of one target actor. The dispatcher takes them oldest first.
 
     Attributes:
         kind: selects the source.
@@ -83,29 +83,29 @@ class Partition(NamedTuple):
 class Source(Protocol):
     """Supplies the dispatcher with the due tasks of one kind: calls or messages."""
 
-    def take_woken(self) -> Iterable[Partition]:
-        """Returns the partitions that have gained due tasks, or lost their last task, since the previous call."""
+    def take_woken(self) -> Iterable[TaskList]:
+        """Returns the task lists that have gained due tasks, or lost their last task, since the previous call."""
 
     def next_ns(self) -> int | None:
         """Returns the time at which to call `take_woken` next; it may be early."""
 
-    def has_tasks(self, partition: Partition) -> bool:
-        """Whether the partition has due tasks. It may count tasks that were taken."""
+    def has_tasks(self, task_list: TaskList) -> bool:
+        """Whether the task list has due tasks. It may count tasks that were taken."""
 
-    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+    def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
         """Returns up to `most` due tasks. A task is not returned again unless it is passed to `put_back`.
 
         Args:
             only_own: leave out the tasks that were not submitted at this node.
         """
 
-    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+    def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
         """Records that an attempt begins. Returns metadata for this attempt only, which may choose its host."""
 
-    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+    def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
         """Records that an attempt has ended, or was taken back from a mailbox before it ran."""
 
-    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+    def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
         """Makes a task that was taken available again, unless it has been removed."""
 
     def is_open(self, task: ScheduledCall) -> bool:

@@ -71,6 +71,6 @@ class Witnesses:
                     listener()
 
         request = (REQUEST + node).encode()
-        self._workflows.learn(
+        self._workflows.query(
             voter, CALLS, reported, payload=request, timeout_ms=VALID_NS // 1_000_000, now_ns=self._kernel.now_ns
         )

@@ -168,7 +168,7 @@ class Channels:
 
         Complexity: O(such actors).
         """
-        if not self._kernel.keeps_work:
+        if not self._kernel.all_support_work:
             return
         with suppress(ReplicationError):
             for actor, is_new in list(self._unsettled.items()):

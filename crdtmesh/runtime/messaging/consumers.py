@@ -78,7 +78,10 @@ def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
     if not actions:
         return offer
     return replace(
-        offer, consumers=tuple((each, int(host.id)) for host in hosts.equals(offer.address) for each in actions)
+        offer,
+        consumers=tuple(
+            (each, int(host.id)) for host in hosts.with_latest_definition(offer.address) for each in actions
+        ),
     )
 
 
@@ -92,7 +95,7 @@ def consumers_of(
     remote = [
         Consumer(name, host) for name, host in remote_offers.consumers(group.actor, group.action) if name in linked
     ]
-    return [*(Consumer(node, host.id) for host in hosts.equals(group.actor)), *remote]
+    return [*(Consumer(node, host.id) for host in hosts.with_latest_definition(group.actor)), *remote]
 
 
 class Balancer:

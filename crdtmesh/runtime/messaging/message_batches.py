@@ -17,7 +17,7 @@ from crdtmesh.runtime.messaging.message_blocks import BYTES_MAX, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.state.durable_calls import parts_beside
+from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast
@@ -76,7 +76,7 @@ class MessageBatches:
                 self._replies.hold(turn, "", b"")
 
     def _write(self, system: str, topic: str, turns: list[Turn]) -> None:
-        parts = parts_beside(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
+        parts = companion_parts(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
         # Leave out the copies for subscriptions that have ended since the message was accepted. Their backlog was
         # dropped, and nobody would consume a new one.
         subscribers = {group.actor for group in self._channels.groups(system, topic)}

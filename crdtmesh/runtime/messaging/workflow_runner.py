@@ -77,8 +77,8 @@ class WorkflowRunner:
 
     def run(self, *, now_ns: int) -> None:
         """Runs the workflows of finished turns and handles replies to the node's calls, until neither is left."""
-        while self._replies.flowing or self._caller.out is not None:
-            turns, self._replies.flowing = self._replies.flowing, []
+        while self._replies.awaiting_workflow or self._caller.out is not None:
+            turns, self._replies.awaiting_workflow = self._replies.awaiting_workflow, []
             for turn in turns:
                 self._run(turn, now_ns)
             self._settle()
@@ -113,7 +113,7 @@ class WorkflowRunner:
         """Makes an update from the node itself. A linearizable register stores the given outbox calls with it."""
         self._last = number = self._last + 1
         self._done[number] = done
-        self._router.take_update(self._caller, number, update, left=outbox_calls, now_ns=now_ns)
+        self._router.take_update(self._caller, number, update, outbox_calls=outbox_calls, now_ns=now_ns)
 
     def confirm(self, key: EntryKey, now_ns: int) -> None:
         """Has a majority confirm an entry's value under this node's ballot, unless such a request is in flight.
@@ -144,7 +144,7 @@ class WorkflowRunner:
             self._done[number] = done
         self._command(node, (number, actor, command, type_url, payload, timeout_ms, extra), now_ns)
 
-    def learn(
+    def query(
         self,
         node: str,
         command: str,

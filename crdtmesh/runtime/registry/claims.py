@@ -34,7 +34,7 @@ class Claim:
     Attributes:
         ballot: the ballot that a majority has promised; `NO_BALLOT` until all voters support ballots.
         ballot_bytes: the encoded ballot. A write's *stamp* is this prefix, followed by the number of the write.
-        is_agreed: writes use a ballot, so they are totally ordered with the writes of other activations.
+        has_ballot: writes use a ballot, so they are totally ordered with the writes of other activations.
         stamp: identifies the latest write under this ballot; empty if there was none.
         write_count: number of writes under this ballot.
         needs_reload: the activation must reload the state from a majority before its next turn. Either another writer
@@ -52,7 +52,7 @@ class Claim:
         "ballot",
         "ballot_bytes",
         "fresh_until_ns",
-        "is_agreed",
+        "has_ballot",
         "is_refused",
         "needs_reload",
         "preemptions",
@@ -64,7 +64,7 @@ class Claim:
 
     def __init__(self, *, asks_majority: bool) -> None:
         self.fresh_until_ns = self.seen_until_ns = 0 if asks_majority else _FOREVER
-        self.ballot, self.is_agreed = NO_BALLOT, False
+        self.ballot, self.has_ballot = NO_BALLOT, False
         self.ballot_bytes = b""
         self.stamp = NO_STAMP
         self.write_count = 0
@@ -79,13 +79,13 @@ class Claim:
 
     def changed(self) -> None:
         """Records that another writer has changed the state. An activation with a ballot must then reload the state."""
-        self.needs_reload = self.is_agreed
+        self.needs_reload = self.has_ballot
 
     def wrote(self, written: bytes) -> None:
         """Records a write by this activation. `written` is the write's stamp: its ballot and its number."""
         self.stamp = written
         self.write_count += 1
-        if self.write_count >= WRITES_MAX and self.is_agreed:
+        if self.write_count >= WRITES_MAX and self.has_ballot:
             self.needs_reload = True
 
     def promised(self, ballot: Ballot) -> bool:
@@ -93,7 +93,7 @@ class Claim:
         self.needs_reload = False
         if ballot == self.ballot:
             return False
-        self.ballot, self.is_agreed = ballot, ballot is not NO_BALLOT
+        self.ballot, self.has_ballot = ballot, ballot is not NO_BALLOT
         self.ballot_bytes = ballot.encode()
         self.stamp = NO_STAMP
         self.write_count = 0

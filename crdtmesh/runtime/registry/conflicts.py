@@ -56,7 +56,7 @@ class Conflicts:
                 message = _conflict_message(definition, _described_offer(offer), f"node {nodes[0]}")
                 raise DefinitionConflict(message, actor=address, nodes=nodes)
 
-    def found(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
+    def find_new(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
         """Compares the actors that other nodes offer with the local definitions. Complexity: O(offers).
 
         Returns (actor, node, message) for each conflict that the previous call did not find.

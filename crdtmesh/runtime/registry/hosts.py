@@ -135,9 +135,9 @@ class Hosts:
 
         Load is the number of activations. Ties go to the earlier registration. Complexity: O(hosts of this actor).
         """
-        return min(self.equals(address), key=lambda host: len(host.activations), default=None)
+        return min(self.with_latest_definition(address), key=lambda host: len(host.activations), default=None)
 
-    def equals(self, address: ActorAddress) -> list[Host]:
+    def with_latest_definition(self, address: ActorAddress) -> list[Host]:
         """Returns the hosts whose definition of an actor equals the latest, in the order of latest registration."""
         address = declared_as(address)
         hosts = self._hosts_of.get(address, [])
@@ -169,7 +169,7 @@ class Hosts:
                 is_available=definition.is_available,
                 channels=definition.channels,
                 retries=definition.retries,
-                job_hosts=sum(not host.is_finishing for host in self.equals(address)),
+                job_hosts=sum(not host.is_finishing for host in self.with_latest_definition(address)),
                 limits=definition.limits,
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])

@@ -2,7 +2,7 @@
 
 Each component gets the kernel and the components that it calls directly. Some calls go against this dependency order.
 For example, the router calls the life cycle, but the life cycle also needs the router to place calls again. Such calls
-go through the callback table `takers`, which is keyed by `Need` and filled in `wiring`.
+go through the callback table `callbacks`, which is keyed by `Need` and filled in `wiring`.
 """
 
 import enum
@@ -63,7 +63,7 @@ class Kernel:
         live: the turns that have not ended, by number.
         timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the driver, in order.
-        takers: the callbacks for each `Need`, in the order in which they are called.
+        callbacks: the callbacks for each `Need`, in the order in which they are called.
         awaited_rights: bounded counters of which this node held a share (its rights) before it restarted, and has not
             reclaimed that share yet.
         view_tables: the projections for which this node's contracts declare views.
@@ -74,8 +74,8 @@ class Kernel:
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`, so the owners of task queues and jobs are stored. Until
             then, each node computes the owners from the list of members.
-        keeps_work: all known nodes support schedules, jobs, durable messages and histories (`abilities`). While it is
-            False, requests for these features are refused or wait.
+        all_support_work: all known nodes support schedules, jobs, durable messages and histories (`abilities`). While
+            it is False, requests for these features are refused or wait.
     """
 
     def __init__(self, options: RuntimeOptions, *, placement: Placement, replica: Replica, now_ns: int) -> None:
@@ -86,9 +86,9 @@ class Kernel:
         self.live: Final[dict[int, Turn]] = {}
         self.timers: Final[Timers[TimedTask]] = Timers()
         self.events: list[Event] = []
-        self.takers: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
+        self.callbacks: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
-        self.keeps_work = False
+        self.all_support_work = False
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.records_owners = False
         self.is_missing: Callable[[str], bool] = lambda _: False
@@ -110,9 +110,9 @@ class Kernel:
         """Queues an event for the driver."""
         self.events.append(event)
 
-    def pass_on(self, need: Need, subject: Any, now_ns: int) -> None:
+    def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
         """Passes `subject` to each callback that `wiring` has registered for `need`, synchronously."""
-        for take in self.takers[need]:
+        for take in self.callbacks[need]:
             take(subject, now_ns)
 
 

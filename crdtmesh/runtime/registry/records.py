@@ -90,11 +90,11 @@ class Turn:
         read_check_ns: for a read-only turn, when a majority was asked to confirm the state; 0 if it was not asked.
         ballots: for a multi-entry UPDATE, the ballot under which it wrote each opaque state.
         outbox_calls: the durable calls that are written atomically with its changes.
-        carried: outbox calls that are still embedded in the opaque state. They must be moved to entries of their own
+        to_relay: outbox calls that are still embedded in the opaque state. They must be moved to entries of their own
             before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
         large_update: its update of a CRDT state, if that is so large that a worker thread computes it; None otherwise.
-        shown: the history events, projection offsets and view rows in the write that the reply waits for. They are
+        to_confirm: the history events, projection offsets and view rows in the write that the reply waits for. They are
             marked as confirmed once a majority has that write.
     """
 
@@ -122,10 +122,10 @@ class Turn:
     read_check_ns = 0
     ballots: Mapping["EntryKey", "Ballot"] = MappingProxyType({})
     outbox_calls: "tuple[DurableCall, ...]" = ()
-    carried: "tuple[DurableCall, ...]" = ()
+    to_relay: "tuple[DurableCall, ...]" = ()
     answer = NO_ANSWER
     large_update: "Update | None" = None
-    shown: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
+    to_confirm: "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]" = ()
 
     def __init__(self, number: int, caller: Caller | None, call: CallTuple, deadline_ns: int) -> None:
         self.number = number
@@ -152,7 +152,7 @@ class Turn:
         return is_client and (extra is None or WAITING_METADATA not in extra.metadata)
 
     @property
-    def is_due(self) -> bool:
+    def is_wanted(self) -> bool:
         """Whether the call should still run: its caller is waiting, or it is a one-way call."""
         return self.caller is not None or self.is_one_way
 
@@ -174,13 +174,13 @@ class Activation:
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
         resolves: the actor has a `resolve` action, which receives the losing siblings of its opaque state.
-        runs_apart: its turns run concurrently (`Turns.hand_apart`).
+        runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
         resolved_version: the entry version that was last checked for losing siblings.
         write_level: the default consistency level of its writes; None for the local disk.
         unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
         asks_majority: its state is opaque, and must be loaded from a majority.
         claim: its Paxos ballot, and how long it may trust its local value.
-        inside: the outbox calls that are embedded in its state as of its latest write.
+        embedded_calls: the outbox calls that are embedded in its state as of its latest write.
         archive: the progress of archiving its history events; None until it writes a history.
         offsets: for a projection, the progress of moving its offsets out of the state.
         rows: for a projection, the progress of moving its view rows out of the state.
@@ -198,9 +198,9 @@ class Activation:
         "claim",
         "copy_version",
         "definition",
+        "embedded_calls",
         "host",
         "in_flight",
-        "inside",
         "is_blocked",
         "key",
         "late_answers",
@@ -213,7 +213,7 @@ class Activation:
         "resolves",
         "revised_ms",
         "rows",
-        "runs_apart",
+        "runs_concurrently",
         "seen_version",
         "state",
         "touched",
@@ -244,22 +244,22 @@ class Activation:
         is_opaque = definition.state is StateKind.OPAQUE and not definition.is_available
         self.asks_majority = is_opaque and level is not None and not level.is_local
         self.claim = Claim(asks_majority=self.asks_majority)
-        self.inside: tuple[DurableCall, ...] = ()
+        self.embedded_calls: tuple[DurableCall, ...] = ()
         self.archive: ArchiveProgress | None = None
         self.offsets: OffsetProgress | None = None
         self.rows: RowProgress | None = None
         self.latest: tuple[int, OpaqueState, Lineage] | None = None
         self.late_answers: tuple[tuple[int, str, bytes, Operations], ...] = ()
         self.resolves = definition.resolves
-        self.runs_apart = definition.runs_apart
+        self.runs_concurrently = definition.runs_concurrently
         self.resolved_version = STALE
         self.revised_ms = 0
         self.memory: OpaqueState = definition.initial
         self.used_ns = now_ns
 
-    def happen(self, happening: LifecycleEvent) -> None:
+    def transition(self, event: LifecycleEvent) -> None:
         """Applies a life cycle event. An illegal transition is a bug, and raises KeyError."""
-        self.phase = TRANSITIONS[self.phase, happening]
+        self.phase = TRANSITIONS[self.phase, event]
 
     def forget_copy(self) -> None:
         """Marks the host's copy as invalid, so that the whole state is sent before the next turn."""
@@ -305,7 +305,7 @@ class Activation:
             self.unconfirmed = None
 
     @property
-    def shown(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
+    def to_confirm(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
         """The history events, projection offsets and view rows that the activation's latest write contains.
 
         Call `confirm` on each item once a majority has that write. Only confirmed data may be moved out of the state.
@@ -317,7 +317,7 @@ class Activation:
     @property
     def is_preempted(self) -> bool:
         """Whether another writer has changed the opaque state since the turns in flight started."""
-        return self.claim.is_agreed and self.view is not None and self.view.is_detached
+        return self.claim.has_ballot and self.view is not None and self.view.is_detached
 
     def is_ready(self, now_ns: int) -> bool:
         """Whether the activation has loaded its state and can start a turn without asking a majority first."""
@@ -342,7 +342,7 @@ class Host:
         definitions: the actors that it declares, in the order of declaration.
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
-        apart: the temporary activations of concurrent turns, by actor and action (`Turns.hand_apart`).
+        concurrent: the temporary activations of concurrent turns, by actor and action (`Turns.dispatch_concurrent`).
         blocked: the activations that wait until `turn_count` is below its limit.
         out: the output for this host that the driver has not collected yet.
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
@@ -353,8 +353,8 @@ class Host:
 
     __slots__ = (
         "activations",
-        "apart",
         "blocked",
+        "concurrent",
         "definitions",
         "id",
         "is_finishing",
@@ -372,7 +372,7 @@ class Host:
         self.definitions: dict[ActorAddress, ActorDefinition] = {}
         self.activations: dict[ActorAddress, Activation] = {}
         self.turn_count = 0
-        self.apart: dict[tuple[ActorAddress, str], list[Activation]] = {}
+        self.concurrent: dict[tuple[ActorAddress, str], list[Activation]] = {}
         self.blocked: deque[Activation] = deque()
         self.out: TurnColumns | None = None
 

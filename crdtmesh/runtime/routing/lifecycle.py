@@ -49,7 +49,7 @@ class Lifecycle:
     Attributes:
         activations: the active actors, by address.
         by_key: the activations that have a stored state, by entry key.
-        put_out_early: number of activations that were evicted before their idle timeout.
+        evicted_count: number of activations that were evicted before their idle timeout.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, instances: Instances) -> None:
@@ -69,8 +69,8 @@ class Lifecycle:
         self._idle: list[tuple[int, int, Activation]] = []
         self._suspects: deque[Activation] = deque()
         self.activations: dict[ActorAddress, Activation] = {}
-        self.by_key = turns.own_work.activations
-        self.put_out_early = 0
+        self.by_key = turns.state_access.activations
+        self.evicted_count = 0
 
     # --- begin
 
@@ -82,19 +82,19 @@ class Lifecycle:
             self._remember(definition.address)
         if (consumer := host.activations.get(definition.address)) is not None:
             self.activations[definition.address] = consumer
-            self._kernel.pass_on(Need.ACTIVATED, definition, now_ns)
+            self._kernel.delegate(Need.ACTIVATED, definition, now_ns)
             return consumer
         activation = Activation(definition, host, now_ns=now_ns)
         kept = None if activation.key is None else self.by_key.get(activation.key)
         waiting = [] if kept is None else list(kept.mailbox)
         if kept is not None:
-            kept.happen(LifecycleEvent.HOST_LOST)
+            kept.transition(LifecycleEvent.HOST_LOST)
             self._deactivate(kept)
         self._begin(activation, now_ns)
         self.activations[definition.address] = activation
         host.activations[definition.address] = activation
         self._place_again(waiting, now_ns)
-        self._kernel.pass_on(Need.ACTIVATED, definition, now_ns)
+        self._kernel.delegate(Need.ACTIVATED, definition, now_ns)
         self._initialize(activation, now_ns)
         return activation
 
@@ -120,7 +120,7 @@ class Lifecycle:
             turn = self._turns.internal(activation.definition, action, NO_STATE, now_ns=now_ns)
             self._turns.offer(activation, turn, now_ns=now_ns)
 
-    def keep(self, key: EntryKey, *, now_ns: int) -> Activation | None:
+    def activate_without_host(self, key: EntryKey, *, now_ns: int) -> Activation | None:
         """Creates an activation without a host, which holds a ballot while the node itself updates a state or register.
 
         It is replaced if the actor is activated on a host. Returns None if the node is at `activations_max` and can
@@ -132,14 +132,14 @@ class Lifecycle:
         activation = Activation(definition, self._nobody, now_ns=now_ns)
         activation.key = key
         with suppress(ReplicationError):  # a read-only node reports the error in its reply to the update
-            self._turns.own_work.found(key, wall_ms=self._kernel.wall_ms)
+            self._turns.state_access.ensure_voters(key, wall_ms=self._kernel.wall_ms)
         self._begin(activation, now_ns)
         return activation
 
     def _begin(self, activation: Activation, now_ns: int) -> None:
-        activation.happen(LifecycleEvent.BOUND)
-        if not self._turns.own_work.load(activation, now_ns=now_ns):
-            activation.happen(LifecycleEvent.LOADED)
+        activation.transition(LifecycleEvent.BOUND)
+        if not self._turns.state_access.load(activation, now_ns=now_ns):
+            activation.transition(LifecycleEvent.LOADED)
         if activation.key is not None:
             self.by_key[activation.key] = activation
         self._activation_count += 1
@@ -169,12 +169,12 @@ class Lifecycle:
 
     def resume(self, *, now_ns: int) -> None:
         """Retries the updates that wait for a ballot, and requests ballots for activations whose backoff has ended."""
-        own_work = self._turns.own_work
-        turns, own_work.displaced = own_work.displaced, []
+        state_access = self._turns.state_access
+        turns, state_access.displaced = state_access.displaced, []
         self._place_again(turns, now_ns)
-        for activation in own_work.pauses.due(now_ns):
+        for activation in state_access.pauses.due(now_ns):
             if activation.phase is Phase.LOADING or (activation.phase is not Phase.COLD and activation.late_answers):
-                own_work.ask(activation, now_ns=now_ns)
+                state_access.ask(activation, now_ns=now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
         """Resumes an activation after a load. If the load failed with a `problem`, fails the waiting calls instead."""
@@ -192,11 +192,11 @@ class Lifecycle:
         if activation.phase is not Phase.LOADING:
             return
         if problem is None:
-            activation.happen(LifecycleEvent.LOADED)
+            activation.transition(LifecycleEvent.LOADED)
             self._turns.pump(activation, now_ns=now_ns)
             self.settle_drained(now_ns=now_ns)
             return
-        activation.happen(LifecycleEvent.LOAD_FAILED)
+        activation.transition(LifecycleEvent.LOAD_FAILED)
         for turn in list(activation.mailbox):
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
         self._deactivate(activation)
@@ -227,7 +227,7 @@ class Lifecycle:
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation once its turns in flight have finished. Its queued calls are then placed again."""
-        activation.happen(LifecycleEvent.REDEFINED)
+        activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
             self.settle_drained(now_ns=now_ns)
@@ -268,7 +268,7 @@ class Lifecycle:
             activation = drained.pop()
             if activation.phase is Phase.DRAINING and not activation.in_flight:
                 waiting = list(activation.mailbox)
-                activation.happen(LifecycleEvent.DRAINED)
+                activation.transition(LifecycleEvent.DRAINED)
                 self._deactivate(activation)
                 self._place_again(waiting, now_ns)
 
@@ -277,8 +277,8 @@ class Lifecycle:
     def host_lost(self, host: Host, *, now_ns: int) -> None:
         """Handles a disconnected host: its turns in flight fail with `host_lost`, and queued calls are placed again."""
         waiting: list[Turn] = []
-        apart = [activation for beside in host.apart.values() for activation in beside]
-        for activation in [*host.activations.values(), *apart]:
+        concurrent = [activation for group in host.concurrent.values() for activation in group]
+        for activation in [*host.activations.values(), *concurrent]:
             waiting += self._take_from_host(activation, "went away during the call")
         self._turns.drop(host)
         self._place_again(waiting, now_ns)
@@ -294,7 +294,7 @@ class Lifecycle:
                 message = f"the host of actor {activation.definition.address} {why}"
                 self._replies.fail(turn, ErrorCode.HOST_LOST, Outcome.UNKNOWN, message)
         waiting.extend(activation.mailbox)
-        activation.happen(LifecycleEvent.HOST_LOST)
+        activation.transition(LifecycleEvent.HOST_LOST)
         self._deactivate(activation)
         return waiting
 
@@ -328,7 +328,7 @@ class Lifecycle:
     def _place_again(self, turns: Iterable[Turn], now_ns: int) -> None:
         """Asks the router to choose new targets for calls that were not dispatched yet."""
         for turn in turns:
-            self._kernel.pass_on(Need.PLACE, turn, now_ns)
+            self._kernel.delegate(Need.PLACE, turn, now_ns)
 
     def _deactivate(self, activation: Activation) -> None:
         """Removes an activation from all tables. Its turns must already have been ended or collected."""
@@ -341,20 +341,20 @@ class Lifecycle:
         if host is self._nobody:
             return
         if host.activations.get(address) is not activation:
-            self._deactivate_apart(activation)
+            self._deactivate_concurrent(activation)
             return
         if self.activations.get(address) is activation:
             del self.activations[address]
         del host.activations[address]
         self._turns.columns(host).released.append(address)
 
-    def _deactivate_apart(self, activation: Activation) -> None:
+    def _deactivate_concurrent(self, activation: Activation) -> None:
         """Removes the temporary activation of a concurrent turn, and starts the next turn that waits for a slot."""
         address, host = activation.definition.address, activation.host
-        for kind in [kind for kind, beside in host.apart.items() if activation in beside]:
-            host.apart[kind].remove(activation)
-            if not host.apart[kind]:
-                del host.apart[kind]
+        for kind in [kind for kind, group in host.concurrent.items() if activation in group]:
+            host.concurrent[kind].remove(activation)
+            if not host.concurrent[kind]:
+                del host.concurrent[kind]
         main = self.activations.get(address)
         if main is not None and main.mailbox:
             self._turns.pump(main, now_ns=self._kernel.now_ns)
@@ -367,7 +367,7 @@ class Lifecycle:
     def _passivate_if_idle(self, activation: Activation) -> bool:
         if activation.phase is not Phase.ACTIVE or not activation.is_idle:
             return False
-        activation.happen(LifecycleEvent.IDLE)
+        activation.transition(LifecycleEvent.IDLE)
         self._deactivate(activation)
         return True
 
@@ -396,7 +396,7 @@ class Lifecycle:
                 busy.append((later_ns, order, activation))
         for item in busy:
             heappush(idle, item)
-        self.put_out_early += made
+        self.evicted_count += made
         return made
 
     def relieve(self, *, now_ns: int) -> int:

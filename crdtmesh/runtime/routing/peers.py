@@ -149,7 +149,7 @@ class PeerCalls:
             turn = peer.sent.pop(number, None)
             if turn is None:
                 continue
-            if code in MOVED and outcome is Outcome.NOT_APPLIED and turn.is_due:
+            if code in MOVED and outcome is Outcome.NOT_APPLIED and turn.is_wanted:
                 turn.phase = TurnPhase.QUEUED
                 turn.tried = (*turn.tried, peer.name)
                 moved.append(turn)

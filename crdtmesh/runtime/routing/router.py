@@ -166,13 +166,16 @@ class Router:
         return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
 
     def take_update(
-        self, caller: Caller, number: int, update: Update, *, left: tuple[DurableCall, ...] = (), now_ns: int
+        self, caller: Caller, number: int, update: Update, *, outbox_calls: tuple[DurableCall, ...] = (), now_ns: int
     ) -> None:
-        """Admits and places an update. `left` holds outbox calls to write with a linearizable register's new value."""
+        """Admits and places an update.
+
+        `outbox_calls` are written atomically with a linearizable register's new value.
+        """
         address = address_of(update.key.system, update.key.key)
         turn = self.admit(caller, (number, address, "", "", b"", update.timeout_ms, None), now_ns=now_ns)
         if turn is not None:
-            turn.kind, turn.update, turn.outbox_calls = TurnKind.UPDATE, update, left
+            turn.kind, turn.update, turn.outbox_calls = TurnKind.UPDATE, update, outbox_calls
             turn.operation_id, turn.write_level = update.operation_id, update.level
             self.place_update(turn, update, now_ns=now_ns)
 
@@ -183,12 +186,12 @@ class Router:
             busy = self._lifecycle.by_key.get(other)
             if busy is not None and busy.in_flight:
                 activation = busy
-        keys = self._turns.own_work.agreed_keys(update)
-        if update.only_looks and self._defers_to_owner(turn, is_agreed=bool(keys)):
+        keys = self._turns.state_access.ballot_keys(update)
+        if update.only_looks and self._defers_to_owner(turn, needs_ballot=bool(keys)):
             return
         agreed: list[Activation] = []
         for each in keys:
-            own = self._lifecycle.by_key.get(each) or self._lifecycle.keep(each, now_ns=now_ns)
+            own = self._lifecycle.by_key.get(each) or self._lifecycle.activate_without_host(each, now_ns=now_ns)
             if own is None:
                 self._refuse_activation(turn)
                 return
@@ -198,11 +201,11 @@ class Router:
             # loading; it is placed again after each load until all are ready.
             activation = next((own for own in agreed if not own.is_ready(now_ns)), agreed[0])
         if activation is None:
-            self._turns.own_work.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+            self._turns.state_access.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         else:
             self.enqueue(activation, turn, now_ns=now_ns)
 
-    def _defers_to_owner(self, turn: Turn, *, is_agreed: bool) -> bool:
+    def _defers_to_owner(self, turn: Turn, *, needs_ballot: bool) -> bool:
         """Forwards a reader's request to confirm an opaque state to the actor's owner.
 
         Returns False if this node must serve the request itself.
@@ -214,11 +217,11 @@ class Router:
         """
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
-            if not is_agreed:
+            if not needs_ballot:
                 message = f"node {self._placement.node} does not have the state of actor {address} yet"
                 self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
-            return not is_agreed
-        if caller is None or turn.tried or not is_agreed or not self._kernel.keeps_work:
+            return not needs_ballot
+        if caller is None or turn.tried or not needs_ballot or not self._kernel.all_support_work:
             return False
         place = self._placement.where(
             address,
@@ -248,7 +251,7 @@ class Router:
     def _place(self, turn: Turn, now_ns: int) -> None:
         """Chooses a turn's target, and queues the turn there. If there is no target, the turn waits or fails."""
         if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
-            self._kernel.pass_on(Need.COMMAND, turn, now_ns)
+            self._kernel.delegate(Need.COMMAND, turn, now_ns)
             return
         if turn.node and turn.caller is not None and turn.caller.id is None and self._place_consumer(turn, now_ns):
             return
@@ -291,7 +294,7 @@ class Router:
         if is_ours and turn.node in self._routes.reachable and not turn.tried:
             self._routes.route(turn, self._routes.peer(turn.node))
             return True
-        hosts = self._hosts.equals(address) if turn.node == self._placement.node else []
+        hosts = self._hosts.with_latest_definition(address) if turn.node == self._placement.node else []
         host = next((each for each in hosts if str(each.id) == number), None)
         if host is None:
             message = f"a consumer of {address} at node {turn.node[:64]} has gone"
@@ -310,7 +313,7 @@ class Router:
         Such a turn calls a view, has to wait for the node's own host to connect, or is refused by `refuses_unknown`.
         """
         if self._kernel.view_tables and self._is_view(turn, address):
-            self._kernel.pass_on(Need.VIEW, turn, now_ns)
+            self._kernel.delegate(Need.VIEW, turn, now_ns)
             return True
         is_ours = turn.caller is not None and turn.caller.peer is None
         if self.awaits_host and is_ours and not self._is_known(address) and self._unplaced.wait(turn, now_ns):
@@ -350,7 +353,9 @@ class Router:
             self._replies.fail(turn, *problem)
             return True
         if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
-            self._turns.own_work.refuse_id(turn)  # check here, because a peer cannot tell that it came from a client
+            self._turns.state_access.refuse_id(
+                turn
+            )  # check here, because a peer cannot tell that it came from a client
             return True
         return False
 
@@ -368,7 +373,7 @@ class Router:
             return
         is_job = JOB_METADATA in extra.metadata
         if not turn.is_clients_own or not self.refuses_action(turn, () if is_job else READ_ACTIONS):
-            self._kernel.pass_on(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
+            self._kernel.delegate(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
 
     def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
         """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
@@ -468,7 +473,7 @@ class Router:
             has_own_reads = not READ_ACTIONS.isdisjoint(offer.actions)
         if type_name is not None and action in READ_ACTIONS and not has_own_reads:
             turn.kind = TurnKind.READ
-            self._turns.own_work.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
+            self._turns.state_access.read(turn, EntryKey(address.system, state_key(address), type_name), now_ns=now_ns)
             return
         if owner:
             message = f"actor {address} runs on node {owner}, which is unreachable"
@@ -491,8 +496,8 @@ class Router:
             turn.place_until_ns = 0
         turn.peer = None
         turn.run, turn.has_written, turn.stamp, turn.read_check_ns = None, False, NO_STAMP, 0
-        turn.carried = ()
-        if not turn.is_due:
+        turn.to_relay = ()
+        if not turn.is_wanted:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)
         elif turn.update is not None:
@@ -550,7 +555,7 @@ class Router:
         for turn in self._deadlines.due(now_ns):
             if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
                 continue
-            if not turn.is_due:
+            if not turn.is_wanted:
                 if turn.is_void:  # it was discarded and its caller was told, but the host may still hang on it
                     self._abandon(turn)
                 continue
@@ -570,7 +575,7 @@ class Router:
                 self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
                 self._abandon(turn)
 
-    def let_go(self, caller: Caller) -> None:
+    def detach_one_way(self, caller: Caller) -> None:
         """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
         for turn in [turn for turn in caller.calls.values() if turn.is_one_way]:
             del caller.calls[turn.id]
@@ -598,7 +603,7 @@ class Router:
     def _abandon(self, turn: Turn) -> None:
         """Notifies a turn's host or peer that the caller has stopped waiting. A host's result is still applied."""
         if turn.phase is TurnPhase.HELD:
-            self._kernel.pass_on(Need.UNROUTE, turn, self._kernel.now_ns)
+            self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)
         if turn.phase is not TurnPhase.DISPATCHED:
             return
         if turn.activation is not None:

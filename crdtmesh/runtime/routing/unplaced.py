@@ -64,7 +64,7 @@ class Unplaced:
         turns = []
         while self._waiting and self._waiting[0][0] <= now_ns:
             turn = self._live.get(heappop(self._waiting)[1])
-            if turn is not None and turn.phase is TurnPhase.QUEUED and turn.is_due:
+            if turn is not None and turn.phase is TurnPhase.QUEUED and turn.is_wanted:
                 turns.append(turn)
         return turns
 

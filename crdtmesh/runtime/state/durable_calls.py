@@ -104,7 +104,7 @@ class DurableCall(NamedTuple):
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
         name: its operation id, and `NO_DELAY_MARK` if it has no delay.
-        call: the stored form, from `plain`. For a message, the key of its block and its element in that block.
+        call: the stored form, from `stored_call`. For a message, the key of its block and its element in that block.
     """
 
     at_ms: int
@@ -129,12 +129,12 @@ def place_of(at_ms: int, name: str) -> str:
     return f"{at_ms:016x}\x1f{name}"
 
 
-def marked(name: str, at_ms: int, *, now_ms: int) -> str:
+def mark_if_immediate(name: str, at_ms: int, *, now_ms: int) -> str:
     """Returns a new call's name, with `NO_DELAY_MARK` appended if its due time shows that it should run at once."""
     return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
 
 
-def parts_beside(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
+def companion_parts(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
     """Returns the (key, operations) pairs that store calls in hidden entries of a state, one pair for each entry."""
     found: dict[EntryKey, list[Operation]] = {}
     for call in calls:
@@ -143,7 +143,7 @@ def parts_beside(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
     return list(found.items())
 
 
-def plain(
+def stored_call(
     actor: Sequence[str],
     action: str,
     type_url: str,
@@ -157,8 +157,8 @@ def plain(
     return call if about == NOTHING else [*call, [about.kind.value, about.by, dict(about.notes)]]
 
 
-def about_in(value: Any) -> CallDetails:
-    """Parses the details that `plain` has stored. A kind from a newer version is read as `CallKind.CALL`."""
+def decode_details(value: Any) -> CallDetails:
+    """Parses the details that `stored_call` has stored. A kind from a newer version is read as `CallKind.CALL`."""
     match value:
         case (str(kind), str(by), Mapping() as notes):
             return CallDetails(next((each for each in CallKind if each == kind), CallKind.CALL), by, notes)

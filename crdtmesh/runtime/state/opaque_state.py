@@ -50,7 +50,7 @@ __all__ = [
     "lineage_in",
     "lineage_of",
     "losing_siblings",
-    "set_aside",
+    "save_sibling",
     "to_plain",
     "undecided",
     "yielded_values",
@@ -189,7 +189,7 @@ def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
     ]
 
 
-def set_aside(stamp: str, sibling: OpaqueState) -> Operation:
+def save_sibling(stamp: str, sibling: OpaqueState) -> Operation:
     """Returns the map operation that saves a value that lost to a concurrent write.
 
     The operation is the same on every node, so the value is saved only once.

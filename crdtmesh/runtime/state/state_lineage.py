@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
 from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX
 from crdtmesh.runtime.state.durable_calls import DurableCall
-from crdtmesh.runtime.state.history.offsets import delivery_in, noting
+from crdtmesh.runtime.state.history.offsets import delivery_in, with_delivery
 from crdtmesh.runtime.state.history.rows import RowLog
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, Tail
 
@@ -139,14 +139,14 @@ class Lineage(NamedTuple):
         """Returns the lineage for a state that is recreated after a removal: no expiry, events, offsets or rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
-    def noting(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
+    def with_operation(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
         """Returns the lineage with one more operation id. Drops expired ids, and the oldest id if the list is full.
 
         If the id denotes the delivery of an event to a projection, it is not listed. The projection's offset for the
         event's source is advanced instead.
         """
         if (delivery := delivery_in(operation_id)) is not None:
-            return self._replace(places=noting(self.places, delivery, life=self.ballot.counter))
+            return self._replace(places=with_delivery(self.places, delivery, life=self.ballot.counter))
         kept, now_s = self.operations[-_OPERATION_BYTES * (OPERATION_IDS_PER_KEY_MAX - 1) :], wall_ms // 1_000
         start = 0
         while start < len(kept) and int.from_bytes(kept[start : start + _SECOND_BYTES], "big") <= now_s:

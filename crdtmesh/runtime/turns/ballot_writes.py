@@ -11,7 +11,7 @@ from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.durable_calls import DurableCall, parts_beside
+from crdtmesh.runtime.state.durable_calls import DurableCall, companion_parts
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress
 from crdtmesh.runtime.state.history.offsets import OffsetProgress
 from crdtmesh.runtime.state.history.rows import RowProgress
@@ -52,58 +52,58 @@ def write_state(  # noqa: PLR0913 - options by name
     """
     assert activation.key is not None
     written = activation.claim.stamp
-    beside: list[Part] = []
-    if activation.claim.is_agreed:
+    companions: list[Part] = []
+    if activation.claim.has_ballot:
         written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
         lineage = lineage.written(written)
         if operation_id:
             now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
-            lineage = lineage.noting(operation_id, wall_ms=now_ms, until_ms=ids_ms)
+            lineage = lineage.with_operation(operation_id, wall_ms=now_ms, until_ms=ids_ms)
             if any(answer):
                 ids = operation_ids.beside(activation.key)
                 answer = answer._replace(stamp=written)
                 kept = replica.read(ids)
                 note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms)
-                beside.append((ids, note))
+                companions.append((ids, note))
             operation_id = ""
     elif lineage.stamps:
         lineage = lineage.following()  # for example, after the actor's write level was lowered
     if until_ms is not None:
         lineage = lineage._replace(until_ms=until_ms)
     if lineage.calls:
-        if not activation.claim.is_agreed:
+        if not activation.claim.has_ballot:
             relayed = lineage.calls  # without a ballot no confirmation will come, so relay them now
         lineage = lineage._replace(calls=tuple(call for call in lineage.calls if call not in relayed))
-    if lineage.events.last and activation.claim.is_agreed:
+    if lineage.events.last and activation.claim.has_ballot:
         if activation.archive is None or activation.archive.life != lineage.events.life:
             activation.archive = ArchiveProgress(lineage.events.life)
         events, copied = activation.archive.step(replica, activation.key, lineage.events)
         if events is not lineage.events:
             lineage = lineage.with_events(events)
-        beside += copied
+        companions += copied
     if lineage.places:
         activation.offsets = activation.offsets or OffsetProgress()
         places, copied_offsets = activation.offsets.step(activation.key, lineage.places)
         lineage = lineage._replace(places=places)
-        beside += copied_offsets
-    if lineage.rows is not None and activation.claim.is_agreed:
+        companions += copied_offsets
+    if lineage.rows is not None and activation.claim.has_ballot:
         if activation.rows is None or activation.rows.epoch != lineage.rows.epoch:
             activation.rows = RowProgress(lineage.rows.epoch)
         rows, moved_rows = activation.rows.step(replica, activation.key, lineage.rows)
         lineage = lineage._replace(rows=rows)
-        beside += moved_rows
+        companions += moved_rows
     update = Update(
         activation.key,
         [Operation("set", (opaque.to_plain(state, lineage),))],
         operation_id=operation_id,
         view=activation.view,
-        is_agreed=activation.claim.is_agreed,
+        is_agreed=activation.claim.has_ballot,
         inside=(activation.key,) if until_ms else (),
-        beside=[*beside, *parts_beside(activation.key, relayed)],
+        beside=[*companions, *companion_parts(activation.key, relayed)],
         answer=answer,
     )
     result = replica.apply(update, wall_ms=wall_ms)
-    activation.inside = lineage.calls
+    activation.embedded_calls = lineage.calls
     version = result.entry.version
     activation.wrote(written, version)
     activation.latest = None if activation.view is None else (version, state, lineage)
@@ -144,7 +144,7 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
         CrdtError, ReplicationError: nothing was changed.
     """
     assert activation.key is not None
-    if not activation.claim.is_agreed or activation.claim.write_count:
+    if not activation.claim.has_ballot or activation.claim.write_count:
         return
     entry = activation.view or replica.read(activation.key)
     kept = None if entry is None or entry.is_hidden else opaque.current(entry.store)

@@ -87,7 +87,7 @@ class Turns:
         answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
         results: applies the results of hosts to the state.
         overdue: deadlines for turns without a caller. `Lifecycle` abandons a turn that is still running by then.
-        own_work: the reads, updates and loads that the node performs itself.
+        state_access: the reads, updates and loads that the node performs itself.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls, encode_state: StateEncoder) -> None:
@@ -104,7 +104,7 @@ class Turns:
         self._replies = replies
         self._live = live
         self.results = Results(kernel, replies, outbox)
-        self.own_work = StateAccess(kernel, replies, self.results, encode_state)
+        self.state_access = StateAccess(kernel, replies, self.results, encode_state)
         # For each kind of turn, the function that starts or ends the first turn of a mailbox. It returns False if the
         # turn must stay in the mailbox.
         self._begin: Final[Mapping[TurnKind, Callable[[Activation, Turn, int], bool]]] = {
@@ -126,7 +126,7 @@ class Turns:
         turn.activation = activation
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_one_way
-        is_special = activation.resolves or activation.runs_apart
+        is_special = activation.resolves or activation.runs_concurrently
         if mailbox or not is_plain or is_special or not self._has_capacity(activation, now_ns):
             mailbox.append(turn)
             self.pump(activation, now_ns=now_ns)
@@ -152,32 +152,34 @@ class Turns:
 
     def _ask_again(self, activation: Activation, now_ns: int) -> None:
         """Makes an activation reload its state from a majority before its next turn."""
-        activation.happen(LifecycleEvent.AGED)
-        self.own_work.load(activation, now_ns=now_ns)
+        activation.transition(LifecycleEvent.AGED)
+        self.state_access.load(activation, now_ns=now_ns)
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Dispatches a handler's turn, or ends it without running it. Returns False if the turn must wait."""
         if not self._has_capacity(activation, now_ns):
             return False
-        if activation.runs_apart and turn.kind is TurnKind.HANDLER:
+        if activation.runs_concurrently and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
             # Concurrent turns have temporary activations. So a turn in flight on the main activation is an internal
             # one, such as the init action, and must finish first.
-            beside = host.apart.get((definition.address, turn.call[2]), ())
-            if activation.in_flight or len(beside) >= definition.concurrency_limit(turn.call[2]):
+            group = host.concurrent.get((definition.address, turn.call[2]), ())
+            if activation.in_flight or len(group) >= definition.concurrency_limit(turn.call[2]):
                 return False
-            self.hand_apart(definition, host, turn, now_ns=now_ns)
+            self.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
             return True
         if activation.in_flight and (
-            (turn.is_one_way and not _is_kept(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
+            (turn.is_one_way and not _is_retried(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
         extra = turn.call[6]
-        if extra is not None and extra.guard is not None and activation.claim.is_agreed:
-            admission = self.own_work.admit_task(activation, turn, extra.guard, now_ns=now_ns)
+        if extra is not None and extra.guard is not None and activation.claim.has_ballot:
+            admission = self.state_access.admit_task(activation, turn, extra.guard, now_ns=now_ns)
             if admission is not Admission.RUN:
                 return admission is not Admission.WAIT
-        if turn.operation_id and self.own_work.has_done(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms):
+        if turn.operation_id and self.state_access.has_done(
+            activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms
+        ):
             return True
         if activation.key is None or self._prepare(activation, turn):
             self._dispatch(activation, turn, now_ns)
@@ -195,7 +197,7 @@ class Turns:
             turn.phase = TurnPhase.READ_PENDING
             activation.in_flight.append(turn)
         else:
-            self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+            self.state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         return True
 
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
@@ -205,7 +207,7 @@ class Turns:
             self._ask_again(activation, now_ns)
             return False
         assert turn.update is not None
-        self.own_work.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+        self.state_access.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
         self._queue_fold(activation, now_ns)
         return True
 
@@ -219,13 +221,13 @@ class Turns:
     def _restore(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         if activation.in_flight:
             return False
-        if self.own_work.restore(turn, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms):
+        if self.state_access.restore(turn, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms):
             self._end_activation(activation)
         return True
 
     def _end_activation(self, activation: Activation) -> None:
         """Marks an activation that has no turn in flight for passivation."""
-        activation.happen(LifecycleEvent.REDEFINED)
+        activation.transition(LifecycleEvent.REDEFINED)
         self.drained.append(activation)
 
     def _queue_resolves(self, activation: Activation, now_ns: int) -> None:
@@ -235,7 +237,7 @@ class Turns:
         if entry is None or entry.version == activation.resolved_version:
             return
         activation.resolved_version = entry.version
-        view = self._replica.snapshot(activation.key, is_agreed=activation.claim.is_agreed)
+        view = self._replica.snapshot(activation.key, is_agreed=activation.claim.has_ballot)
         lost = opaque.undecided(view.store)
         view.close()
         for loser in lost:
@@ -289,7 +291,7 @@ class Turns:
             return True
         assert activation.key is not None
         try:
-            view = activation.view = self._replica.snapshot(activation.key, is_agreed=activation.claim.is_agreed)
+            view = activation.view = self._replica.snapshot(activation.key, is_agreed=activation.claim.has_ballot)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
@@ -323,16 +325,16 @@ class Turns:
         if activation.key is None and not host.keeps_state:
             out.states.append(StateUpdate(address, "", True, None, opaque=activation.memory))
 
-    def hand_apart(self, definition: ActorDefinition, host: Host, turn: Turn, *, now_ns: int) -> None:
+    def dispatch_concurrent(self, definition: ActorDefinition, host: Host, turn: Turn, *, now_ns: int) -> None:
         """Dispatches a turn of a stateless actor that runs concurrently with the actor's other turns.
 
-        The turn gets a temporary activation, which ends with it (`Host.apart`). A one-way turn gets no deadline.
+        The turn gets a temporary activation, which ends with it (`Host.concurrent`). A one-way turn gets no deadline.
         """
         own = Activation(definition, host, now_ns=now_ns)
-        own.happen(LifecycleEvent.BOUND)
-        own.happen(LifecycleEvent.REDEFINED)
+        own.transition(LifecycleEvent.BOUND)
+        own.transition(LifecycleEvent.REDEFINED)
         turn.activation = own
-        host.apart.setdefault((definition.address, turn.call[2]), []).append(own)
+        host.concurrent.setdefault((definition.address, turn.call[2]), []).append(own)
         self._dispatch(own, turn, now_ns)
         if turn.is_one_way:
             turn.deadline_ns = NEVER_NS
@@ -386,7 +388,7 @@ class Turns:
             is_preempted = activation.is_preempted
             if activation.claim.fresh_until_ns <= now_ns and not is_preempted:
                 if not activation.late_answers:
-                    self.own_work.load(activation, now_ns=now_ns)
+                    self.state_access.load(activation, now_ns=now_ns)
                 activation.late_answers += ((number, type_url, payload, operations),)
                 continue
             self._leave(activation, turn)
@@ -400,7 +402,7 @@ class Turns:
                 self._advance(activation, now_ns)
                 continue
             if turn.operation_id:
-                self.results.outbox.note_answer(turn, type_url, payload, operations)
+                self.results.outbox.record_result(turn, type_url, payload, operations)
             if is_preempted:
                 self.results.refuse_preempted(activation, turn)
             elif activation.key is None:
@@ -530,7 +532,7 @@ class Turns:
             turn.phase = TurnPhase.QUEUED  # the current state may have a higher ballot, so reload first
             activation.mailbox.appendleft(turn)
         else:
-            self.own_work.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+            self.state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
 
     def close_view(self, activation: Activation) -> None:
         """Closes the snapshot on which the last turns ran, and records which version of the state the host now has."""
@@ -547,7 +549,7 @@ class Turns:
                 activation.forget_copy()
 
 
-def _is_kept(turn: Turn) -> bool:
+def _is_retried(turn: Turn) -> bool:
     """Whether this one-way call is a stored task or a consumer's message, which its sender retries after a failure.
 
     Only such one-way calls are pipelined. Any other call that is in flight is lost if its host dies.

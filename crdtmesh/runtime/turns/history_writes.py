@@ -110,7 +110,7 @@ def record_turn(
     if tail.last and (archive is None or archive.is_large):
         lineage = _archive_large_tail(kernel, activation, lineage, before)
     caller = kernel.name_of(turn)
-    if definition.tells_states and has_new_format(kernel) and (metadata := _metadata_json(turn, after)):
+    if definition.records_states and has_new_format(kernel) and (metadata := _metadata_json(turn, after)):
         caller += METADATA_SEPARATOR + metadata
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
@@ -134,7 +134,7 @@ def state_events(
     failing.
     """
     before, after = states
-    is_stored = activation.claim.is_agreed and kernel.keeps_work
+    is_stored = activation.claim.has_ballot and kernel.all_support_work
     if is_stored and (after != before or turn.kind is TurnKind.HANDLER):
         return (plain_event(after.type_url, after.data),)
     return ()
@@ -164,7 +164,7 @@ def record_row(
     key, definition, log = activation.key, activation.definition, lineage.rows
     assert key is not None
     table = kernel.view_tables.get(definition.address)
-    if table is None or not (activation.claim.is_agreed and has_new_format(kernel)):
+    if table is None or not (activation.claim.has_ballot and has_new_format(kernel)):
         return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
     if log is None:
         log = RowLog(activation.claim.ballot.counter, table.key_field, 0, before[:2] != definition.initial[:2])
@@ -240,7 +240,7 @@ def check_retention(kernel: Kernel, activation: Activation) -> None:
     is_folded, now_ms = FOLD_ACTION in definition.actions, history_time_ms(kernel)
     last = archive.expire(kernel.replica, key, definition.history_ms, is_folded=is_folded, now_ms=now_ms)
     if last:
-        kernel.pass_on(Need.EVENTS_LOST, EventsLost(key, last), kernel.now_ns)
+        kernel.delegate(Need.EVENTS_LOST, EventsLost(key, last), kernel.now_ns)
 
 
 def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -> bool:

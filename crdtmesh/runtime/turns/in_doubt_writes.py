@@ -163,7 +163,7 @@ class InDoubtWrites:
         if is_included:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
                 return self._relay_here(turn, lineage)
-            turn.carried = ()
+            turn.to_relay = ()
             self._replies.end_held(turn)
             return True
         is_update = turn.kind is TurnKind.UPDATE
@@ -203,7 +203,7 @@ class InDoubtWrites:
         assert turn.activation is not None
         if not is_newest(self._activations, turn.activation, lineage):
             return False
-        turn.carried = lineage.calls
+        turn.to_relay = lineage.calls
         self._replies.end_held(turn)
         return True
 
@@ -232,7 +232,7 @@ class InDoubtWrites:
                 self._unchanged[key] = lineage.stamp, since_ns
                 is_own = last is not None and is_newest(self._activations, last, lineage)
                 if is_own or now_ns - since_ns >= _STALLED_NS:
-                    self._kernel.pass_on(Need.CONFIRM, key, now_ns)
+                    self._kernel.delegate(Need.CONFIRM, key, now_ns)
             else:
                 del self._turns[key]
 

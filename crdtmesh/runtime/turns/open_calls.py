@@ -40,7 +40,7 @@ def open_calls(live: Iterable[Turn], count: int, *, now_ns: int) -> tuple[list[O
 
     Complexity: O(calls).
     """
-    asked = [turn for turn in live if turn.is_due and turn.kind is not TurnKind.OWN]
+    asked = [turn for turn in live if turn.is_wanted and turn.kind is not TurnKind.OWN]
     found = [
         OpenCall(
             turn.call[1],

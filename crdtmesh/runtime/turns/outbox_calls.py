@@ -33,11 +33,11 @@ from crdtmesh.runtime.state.durable_calls import (
     CANCEL_COMMAND,
     DurableCall,
     call_name,
+    companion_parts,
     is_named,
-    marked,
-    parts_beside,
-    plain,
+    mark_if_immediate,
     problem_of,
+    stored_call,
     turn_name,
 )
 from crdtmesh.runtime.state.history.offsets import delivery_in
@@ -68,7 +68,7 @@ class OutboxCalls:
     """Builds the durable calls that a turn requests, so that they can be written atomically with its changes.
 
     Attributes:
-        are_kept: all known nodes support outbox calls.
+        all_support_calls: all known nodes support outbox calls.
         calls_named: takes a system and a caller-chosen call id, and returns the keys of the stored calls with that id.
     """
 
@@ -76,13 +76,13 @@ class OutboxCalls:
         self._kernel = kernel
         self._instances = instances
         self._messages = messages
-        self.are_kept = False
+        self.all_support_calls = False
         self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Moves a workflow's durable calls to `turn.outbox_calls`. Returns the remaining workflow; None if empty."""
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
-        if not self.are_kept or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
+        if not self.all_support_calls or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
         if not turn.outbox_calls:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
@@ -92,7 +92,7 @@ class OutboxCalls:
                 if CALL_ID_METADATA in effect.metadata:
                     calls = self._cancelling(turn, number, effect, calls, state)
                 if effect.action != CANCEL_ACTION:
-                    calls.append(self._kept(turn, number, effect))
+                    calls.append(self._durable_call(turn, number, effect))
             if workflow.broadcast is not None and has_message:
                 calls += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
             turn.outbox_calls = tuple(calls)
@@ -112,7 +112,7 @@ class OutboxCalls:
         Raises:
             CrdtError, ReplicationError: nothing was changed.
         """
-        (key, operations), *others = parts_beside(_anchor(turn, turn.workflow), turn.outbox_calls)
+        (key, operations), *others = companion_parts(_anchor(turn, turn.workflow), turn.outbox_calls)
         self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
 
@@ -125,18 +125,18 @@ class OutboxCalls:
                 return ErrorCode.INVALID_REQUEST, problem
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
-            if self._kernel.keeps_work:
+            if self._kernel.all_support_work:
                 return self._messages.refusal(turn.call[1].system, broadcast)
-        elif self._kernel.keeps_work or all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
+        elif self._kernel.all_support_work or all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
             return None
         return ErrorCode.INVALID_OPERATION, _UPGRADE_NEEDED
 
-    def note_answer(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
+    def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
         If the result is too large, or a pipe or forward lets another actor reply, only `STATE_REPEATED` is stored.
         """
-        if turn.operation_id and self.are_kept and delivery_in(turn.operation_id) is None:
+        if turn.operation_id and self.all_support_calls and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
             is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
@@ -166,17 +166,17 @@ class OutboxCalls:
             return calls
         nobody, payload = ActorAddress(system, ""), encode([list(key) for key in keys])
         name = call_name(self.turn_name(turn), number, nobody, CANCEL_COMMAND, payload)
-        return [*calls, DurableCall(0, name, plain(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
+        return [*calls, DurableCall(0, name, stored_call(nobody, CANCEL_COMMAND, "", payload, {}, turn.call[1]))]
 
-    def _kept(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
+    def _durable_call(self, turn: Turn, number: int, effect: Invocation) -> DurableCall:
         name = self._name(turn, number, effect)
         actor, extra = self.called(turn, number, effect, name)
         at_ms, metadata, now_ms = effect.scheduled_ms, extra.metadata, self._kernel.agreed_ms
         if JOB_METADATA in metadata and at_ms > now_ms and self._kernel.records_owners:
             # A delayed job is submitted at once, so that its id can be awaited and cancelled before it is due.
             at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
-        call = plain(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
-        return DurableCall(at_ms, marked(name, at_ms, now_ms=now_ms), call)
+        call = stored_call(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
+        return DurableCall(at_ms, mark_if_immediate(name, at_ms, now_ms=now_ms), call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
         """Returns the target actor and the call extras for one effect of a turn.
@@ -203,7 +203,7 @@ class OutboxCalls:
 
     def takes_ids(self, actor: ActorAddress) -> bool:
         """Returns True if calls of an actor may have an operation id. Older nodes refuse ids for stateless actors."""
-        return self.are_kept or self._instances.has_state(actor)
+        return self.all_support_calls or self._instances.has_state(actor)
 
     def _name(self, turn: Turn, number: int, effect: Invocation) -> str:
         return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)

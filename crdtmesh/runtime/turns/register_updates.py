@@ -88,7 +88,7 @@ class RegisterUpdates:
                     current = current._replace(lineage=lineage._replace(calls=(*lineage.calls, *turn.outbox_calls)))
                 if last := current.lineage.events.last:  # every change of an actor's state is in its history
                     if value is None:
-                        self._kernel.pass_on(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
+                        self._kernel.delegate(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
                     lineage = record_update(self._kernel, activation, turn, current.lineage)
                     current = current._replace(lineage=lineage)
                 turn.run = self._write(
@@ -125,13 +125,13 @@ class RegisterUpdates:
         cell = None if entry is None else unheard(entry.store)
         if cell is None:
             return
-        beside = self._replica.written(cell_of(activation.key))
+        expiry = self._replica.written(cell_of(activation.key))
         after = RegisterValue(decoded(cell), version_of(activation.claim.ballot, activation.claim.write_count))
         activation.unconfirmed = self._write(
-            activation, after, self._current_value(activation.key), until_ms=expires_ms(beside) or 0, wall_ms=wall_ms
+            activation, after, self._current_value(activation.key), until_ms=expires_ms(expiry) or 0, wall_ms=wall_ms
         )
 
-    def write_beside(
+    def multi_entry_write(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
     ) -> tuple[Operation, int]:
         """Returns the `set` operation for an opaque state in a multi-entry update, and its expiry time (0: never).
@@ -157,7 +157,7 @@ class RegisterUpdates:
         state = opaque.to_plain(state_of(value, version), lineage._replace(until_ms=until_ms))
         return Operation("set", (state,)), until_ms
 
-    def found(self, key: EntryKey, *, wall_ms: int) -> None:
+    def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
         """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested.
 
         A system gets its voters when its first entry is written, but a write under a ballot needs voters beforehand.
@@ -243,5 +243,5 @@ class RegisterUpdates:
             return
         # Relay any outbox calls that are still embedded in the value, because the turn that requested them may have
         # ended without doing so.
-        turn.carried = activation.inside
+        turn.to_relay = activation.embedded_calls
         self._replies.hold_read_only(activation, turn, kind, payload, now_ns=now_ns)

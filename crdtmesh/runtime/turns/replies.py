@@ -32,7 +32,7 @@ class Replies:
     Attributes:
         awaiting_relay: confirmed turns whose reply waits until the outbox calls in their state have been relayed.
             `durable.outbox_relay` takes them.
-        flowing: confirmed turns whose side effects, broadcast, pipe or forward must now run.
+        awaiting_workflow: confirmed turns whose side effects, broadcast, pipe or forward must now run.
             `messaging.workflow_runner` takes them.
         in_doubt: turns whose write under a ballot was preempted or not confirmed in time. `InDoubtWrites` takes them.
     """
@@ -46,7 +46,7 @@ class Replies:
         self._held: dict[Hashable, list[Turn]] = {}
         self._ticket = 0
         self.in_doubt: list[Turn] = []
-        self.flowing: list[Turn] = []
+        self.awaiting_workflow: list[Turn] = []
         self.awaiting_relay: list[Turn] = []
 
     # --- callers
@@ -91,7 +91,7 @@ class Replies:
         """
         if turn.workflow is not None:
             turn.phase, turn.type_url, turn.payload = TurnPhase.HELD, type_url, payload
-            self.flowing.append(turn)
+            self.awaiting_workflow.append(turn)
             return
         self._live.pop(turn.number, None)
         turn.phase = TurnPhase.DONE
@@ -167,14 +167,14 @@ class Replies:
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
         """Holds a reply until the turn's write, or the opaque state that it read, has reached the write level."""
         level = turn.write_level or activation.write_level
-        is_agreed = activation.claim.is_agreed
-        if is_agreed:
+        has_ballot = activation.claim.has_ballot
+        if has_ballot:
             turn.stamp = activation.claim.stamp
-            if activation.inside:
+            if activation.embedded_calls:
                 if turn.outbox_calls or turn.operation_id:
                     level = MAJORITY if level is None or level.kind in _LOWER else level
                 if level is not None and level.kind not in _LOWER:
-                    turn.carried = activation.inside
+                    turn.to_relay = activation.embedded_calls
         if level is not None and not level.is_local:
             if activation.state is StateKind.OPAQUE:
                 if turn.run is None:
@@ -185,13 +185,13 @@ class Replies:
             if turn.run is not None:
                 assert activation.key is not None
                 if level.kind not in _LOWER:
-                    turn.shown = activation.shown
+                    turn.to_confirm = activation.to_confirm
                 self.hold_until_level(turn, activation.key, level, type_url, payload, now_ns=now_ns)
                 return
-            if is_agreed and activation.claim.seen_until_ns <= now_ns:
+            if has_ballot and activation.claim.seen_until_ns <= now_ns:
                 self.hold_read_only(activation, turn, type_url, payload, now_ns=now_ns)
                 return
-        elif is_agreed and turn.run is not None:
+        elif has_ballot and turn.run is not None:
             # This call asked for the level `local`, so it does not wait for a majority. Remember its write, because
             # later calls at a higher level that see the write must wait for it.
             activation.unconfirmed, turn.run = turn.run, None
@@ -213,7 +213,7 @@ class Replies:
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
     ) -> None:
         """Holds a failed turn's error until the state that it read is confirmed, because the message may reveal it."""
-        if not activation.claim.is_agreed:
+        if not activation.claim.has_ballot:
             self.hold_failure(turn, code, message)
             return
         turn.failure = CallFailure(turn.id, code, Outcome.NOT_APPLIED, message)
@@ -281,8 +281,8 @@ class Replies:
         """Releases the replies that waited for a ticket. Tickets of other components are ignored."""
         for turn in self._held.pop(ticket, ()):
             activation = turn.activation
-            for shown in turn.shown:
-                shown.confirm()
+            for written in turn.to_confirm:
+                written.confirm()
             if turn.run is not None and activation is not None and activation.unconfirmed == turn.run:
                 activation.unconfirmed = None
                 activation.claim.preemptions = 0
@@ -297,7 +297,7 @@ class Replies:
 
         If the state still embeds outbox calls, the turn goes to `OutboxRelay` first, which moves them out.
         """
-        if turn.carried:
+        if turn.to_relay:
             self.awaiting_relay.append(turn)
             return
         failure = turn.failure

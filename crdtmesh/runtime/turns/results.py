@@ -21,7 +21,7 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.durable_calls import parts_beside
+from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -161,7 +161,7 @@ class Results:
         _, before, lineage = latest if latest is not None and latest[0] == view.version else _decode(activation, view)
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
-        if definition.tells_states:
+        if definition.records_states:
             emitted = state_events(self._kernel, activation, turn, (before, after))
         beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
         losers = opaque.losing_siblings(view.store)
@@ -174,8 +174,8 @@ class Results:
         if activation.asks_majority and view.is_detached:
             self.refuse_preempted(activation, turn)
             return False
-        is_kept = activation.claim.is_agreed and self._kernel.keeps_work
-        has_events = bool(emitted) or (definition.keeps_calls and after != before)
+        is_kept = activation.claim.has_ballot and self._kernel.all_support_work
+        has_events = bool(emitted) or (definition.records_calls and after != before)
         if has_events and not is_kept:
             # The handler has run, but its events cannot be stored until older nodes are upgraded. A peer must not get
             # `no_host`, because it would assume that the handler has not run, and would send the call again.
@@ -194,7 +194,7 @@ class Results:
                 lineage = record_row(self._kernel, activation, lineage, (before, after))
             if losers:
                 superseded_key = key._replace(type_name=opaque.SIBLINGS_TYPE)
-                put = [opaque.set_aside(*loser) for loser in reversed(losers)]
+                put = [opaque.save_sibling(*loser) for loser in reversed(losers)]
                 save_superseded(self._replica, superseded_key, put, wall_ms=wall_ms)
                 self._kernel.emit(StateConflict(definition.address, len(losers)))
             if definition.revisions_max:
@@ -230,7 +230,7 @@ class Results:
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
-        if extra is None or extra.guard is None or not claim.is_agreed:
+        if extra is None or extra.guard is None or not claim.has_ballot:
             return lineage
         assert activation.key is not None
         written = stamp(claim.ballot_bytes, claim.write_count)
@@ -299,14 +299,14 @@ class Results:
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds a turn's reply until the state that it reveals is confirmed."""
-        if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
+        if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int, wall_ms: int
     ) -> None:
         """Holds a turn's error until the state that its message may reveal is confirmed."""
-        if not activation.claim.is_agreed or self._write_adopted(activation, turn, wall_ms):
+        if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
 
     def _write_adopted(self, activation: Activation, turn: Turn, wall_ms: int) -> bool:
@@ -365,8 +365,8 @@ def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, L
 def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> Update:
     """Builds a turn's update of a CRDT state."""
     key = view.key
-    beside = parts_beside(key, turn.outbox_calls) if turn.outbox_calls else ()
-    update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=beside, answer=turn.answer)
+    companions = companion_parts(key, turn.outbox_calls) if turn.outbox_calls else ()
+    update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=companions, answer=turn.answer)
     if turn.large_update is not None:
         update.worked_out = turn.large_update.worked_out
     return update

@@ -22,7 +22,7 @@ from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, place_in
+from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
 from crdtmesh.runtime.state.linearizable_registers import ballot_in, live_lineage
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
 from crdtmesh.runtime.turns import revisions
@@ -189,7 +189,7 @@ class StateAccess:
         key = update.key
         self._replica.recent.cause = cause_of(turn)
         try:
-            if activation is not None and activation.claim.is_agreed and activation.key == key and not update.others:
+            if activation is not None and activation.claim.has_ballot and activation.key == key and not update.others:
                 self._registers.apply(activation, turn, update, now_ns=now_ns, wall_ms=wall_ms)
                 return
             if has_swap(update.operations):
@@ -201,7 +201,7 @@ class StateAccess:
                 self.displaced.append(turn)
                 self._timers.arm_by(TimedTask.RESUME, 0)
                 return
-            agreed = {each.key: each for each in own if each.claim.is_agreed} if own else {}
+            agreed = {each.key: each for each in own if each.claim.has_ballot} if own else {}
             if update.others or key.type_name == OPAQUE_TYPE:
                 update = self._as_written(update, agreed, wall_ms)
             result = self._replica.apply(update, wall_ms=wall_ms)
@@ -212,7 +212,7 @@ class StateAccess:
         except (CrdtError, ReplicationError) as error:
             awaited = self._kernel.awaited_rights
             if isinstance(error, InsufficientRights) and any(each in awaited for each, _ in update.parts):
-                self._kernel.pass_on(Need.RIGHTS, turn, now_ns)
+                self._kernel.delegate(Need.RIGHTS, turn, now_ns)
                 return
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
@@ -244,7 +244,7 @@ class StateAccess:
                 self.refuse_id(turn)
             return turn.is_clients_own  # calls from actors or nodes run without deduplication
         now_ms = self._replica.ids_now_ms(wall_ms)
-        if activation.claim.is_agreed and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
+        if activation.claim.has_ballot and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
             return True
         if not self._replica.has_done(key, turn.operation_id, wall_ms=wall_ms):
@@ -276,12 +276,12 @@ class StateAccess:
         Otherwise the turn is ended: a duplicate is acknowledged, an event that is out of order is refused, and an event
         that is marked to be skipped only advances the offset.
         """
-        if activation.key is None or not activation.claim.is_agreed:
+        if activation.key is None or not activation.claim.has_ballot:
             message = f"actor {activation.definition.address} needs an opaque state at level majority to follow events"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return True
         offsets = live_lineage(self._replica.written(activation.key)).places
-        offset, is_sure = place_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
+        offset, is_sure = offset_in(self._replica, activation.key, offsets, delivery.source, delivery.life)
         if offset is None or delivery.place <= offset:
             self._results.show(activation, turn, NO_PAYLOAD, b"", now_ns=now_ns, wall_ms=wall_ms)
             return True
@@ -329,8 +329,8 @@ class StateAccess:
             message = f"actor {definition.address}: {revisions.missing(kept, number, definition.revisions_max)}"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
-        view = self._replica.snapshot(key, is_agreed=activation.claim.is_agreed)
-        put = [opaque.set_aside(*loser) for loser in reversed(opaque.losing_siblings(view.store))]
+        view = self._replica.snapshot(key, is_agreed=activation.claim.has_ballot)
+        put = [opaque.save_sibling(*loser) for loser in reversed(opaque.losing_siblings(view.store))]
         put += revisions.keep(kept, opaque_state(definition, view), definition.revisions_max)
         view.close()
         try:
@@ -362,14 +362,14 @@ class StateAccess:
         inside: list[EntryKey] = []
         for key, operations in update.parts:
             if key in agreed:
-                write, until_ms = self._registers.write_beside(agreed[key], update, operations, wall_ms=wall_ms)
+                write, until_ms = self._registers.multi_entry_write(agreed[key], update, operations, wall_ms=wall_ms)
                 parts.append((key, [write]))
                 inside += [key] * bool(until_ms)
             else:
                 parts.append((key, self._stamped(key, operations)))
         return update.doing(parts, inside)
 
-    def agreed_keys(self, update: Update) -> list[EntryKey]:
+    def ballot_keys(self, update: Update) -> list[EntryKey]:
         """Returns the entries of an update that are written under ballots, or that the update makes linearizable."""
         if not update.others and update.key.type_name != OPAQUE_TYPE:
             return []
@@ -381,11 +381,11 @@ class StateAccess:
 
     def _owners(self, update: Update) -> list[Activation]:
         """Returns the existing activations of those entries of an update that must be written under a ballot."""
-        return [self.activations[each] for each in self.agreed_keys(update) if each in self.activations]
+        return [self.activations[each] for each in self.ballot_keys(update) if each in self.activations]
 
-    def found(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Ensures that the entry's system has voters; see `RegisterUpdates.found`."""
-        self._registers.found(key, wall_ms=wall_ms)
+    def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
+        """Ensures that the entry's system has voters; see `RegisterUpdates.ensure_voters`."""
+        self._registers.ensure_voters(key, wall_ms=wall_ms)
 
     def _record_written(
         self, agreed: Mapping[EntryKey | None, Activation], turn: Turn, entries: Sequence[EntryView]

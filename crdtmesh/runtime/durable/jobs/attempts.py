@@ -149,7 +149,7 @@ class Attempts:
             self._suspects[job.id] = host.id
         timeout_ms = records.number_in(call.about.notes, "timeout_ms")
         turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
-        self._turns.hand_apart(definition, host, turn, now_ns=now_ns)
+        self._turns.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
         return True
 
     def _version_of(self, attempt: Attempt, record: Record | None) -> Job | None:

@@ -83,7 +83,7 @@ class Slots:
 
     def lacks_action(self, job: Job) -> bool:
         """Whether the job's actor has hosts, and none of them in the whole mesh has the job's action."""
-        actions = [host.definition(job.actor).actions for host in self._hosts.equals(job.actor)]
+        actions = [host.definition(job.actor).actions for host in self._hosts.with_latest_definition(job.actor)]
         offers = self._offers.by_node(job.actor).values()
         if any(job.action in each for each in actions) or any(job.action in offer.actions for offer in offers):
             return False
@@ -92,7 +92,7 @@ class Slots:
     def _usable_hosts(self, job: Job) -> list[Host]:
         if self._router.is_draining:
             return []
-        hosts = self._hosts.equals(job.actor)
+        hosts = self._hosts.with_latest_definition(job.actor)
         return [host for host in hosts if not host.is_finishing and job.action in host.definition(job.actor).actions]
 
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
@@ -115,4 +115,4 @@ class Slots:
 
 
 def _busy(host: Host, kind: Kind) -> int:
-    return len(host.apart.get(kind, ()))
+    return len(host.concurrent.get(kind, ()))

@@ -231,8 +231,8 @@ class JobStore:
         failure = job.failure
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
-            beside = [] if call is None else [call.ending]
-            update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=beside)
+            companions = [] if call is None else [call.ending]
+            update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=companions)
             self._apply(job.id, update, job if self.find(job.id) is record else None)
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
@@ -247,8 +247,8 @@ class JobStore:
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:
-            beside = [(submission.call_key, _CLEAR)]
-            self._apply(job.id, Update(records.key_of(job.id), _removals([own]), beside=beside))
+            companions = [(submission.call_key, _CLEAR)]
+            self._apply(job.id, Update(records.key_of(job.id), _removals([own]), beside=companions))
         elif job.node == self._here and job.run.is_running:
             self.finish(record, job)
         elif job.node == self._here and record.has_call:

@@ -121,7 +121,7 @@ class Submissions:
         if self._instances.has_state(job.actor):
             message = "a job must be an action of a stateless actor, because it runs concurrently with other calls"
             return ErrorCode.INVALID_REQUEST, f"{message}; actor {job.actor} has a state"
-        if not self._kernel.keeps_work:
+        if not self._kernel.all_support_work:
             message = "jobs wait for a node of an older version, which would lose them; `crdtmesh status` names it"
             return ErrorCode.LIMIT_REACHED, message
         if self._store.results_bytes >= ANSWERS_BYTES_MAX:

@@ -60,7 +60,7 @@ class BacklogLimits:
         has_host: returns whether any live node has a host of an actor.
 
     Attributes:
-        give_up: makes a task a dead letter.
+        add_dead_letter: makes a task a dead letter.
     """
 
     def __init__(self, kernel: Kernel, has_host: Callable[[ActorAddress], bool]) -> None:
@@ -68,7 +68,7 @@ class BacklogLimits:
         self._has_host = has_host
         self.count_max = COUNT_MAX
         self.size_bytes_max = SIZE_BYTES_MAX
-        self.give_up: Callable[[ScheduledCall, CallFailure], None] | None = None
+        self.add_dead_letter: Callable[[ScheduledCall, CallFailure], None] | None = None
 
     def refusal(self, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
         """Returns why a message is refused, or None if all these backlogs accept it.
@@ -91,14 +91,14 @@ class BacklogLimits:
             self._drop(backlog, self._oldest_part(backlog, size_bytes), "its backlog was full")
         return None
 
-    def note_host(self, backlog: Backlog) -> None:
+    def record_host(self, backlog: Backlog) -> None:
         """If the backlog's subscriber has a host on any live node, restarts the time until it counts as abandoned."""
         if self._has_host(backlog.group.actor):
             backlog.hosted_ns = self._kernel.now_ns
 
     def sweep(self, backlog: Backlog) -> None:
         """Drops the messages older than `AGE_MS_MAX`, if their subscriber has had no host for an hour."""
-        self.note_host(backlog)
+        self.record_host(backlog)
         until_ms = self._kernel.agreed_ms - AGE_MS_MAX
         old = [block for block, (began, _, _) in backlog.blocks.items() if time_ms(began) < until_ms]
         if old and self._is_abandoned(backlog):
@@ -109,7 +109,7 @@ class BacklogLimits:
 
     def _is_abandoned(self, backlog: Backlog) -> bool:
         """Returns True if a group has had no host for an hour and this node's view of the members is reliable."""
-        self.note_host(backlog)
+        self.record_host(backlog)
         return backlog.hosted_ns + ABANDONED_NS <= self._kernel.now_ns and self._kernel.lease.may_take_over
 
     def _oldest_part(self, backlog: Backlog, size_bytes: int) -> list[tuple[EntryKey, bytes]]:
@@ -127,7 +127,7 @@ class BacklogLimits:
     def _drop(self, backlog: Backlog, dropped: Sequence[tuple[EntryKey, bytes]], why: str) -> None:
         """Drops messages. Only the first message becomes a dead letter, whose reason says how many were dropped."""
         task = task_of(backlog.group, *dropped[0]) if dropped else None
-        if task is None or self.give_up is None:
+        if task is None or self.add_dead_letter is None:
             return
         by_block: dict[EntryKey, list[bytes]] = {}
         for block, element in dropped[1:]:
@@ -137,7 +137,7 @@ class BacklogLimits:
             f"for an hour and {why}"
         )
         try:
-            self.give_up(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message))
+            self.add_dead_letter(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message))
             for block, elements in by_block.items():
                 is_all = len(elements) == len(backlog.elements(block))
                 removals = (

@@ -1,6 +1,6 @@
 """Durable messages: stores a message for each consumer group, and hands the waiting messages to the dispatcher.
 
-Each subscribing action of an actor is one `Partition` of the dispatcher. A partition has one backlog, or several if the
+Each subscribing action of an actor is one `TaskList` of the dispatcher. A task list has one backlog, or several if the
 action was renamed while messages were stored under its former name (`Channels.current_action`). Messages are handed out
 in publishing order. An ordered subscriber gets one message at a time. A group whose hosts share the messages gets as
 many as the hosts' windows allow (`messaging.consumers`).
@@ -22,7 +22,7 @@ from crdtmesh.runtime.durable.messages.limits import SWEEP_NS, BacklogLimits, si
 from crdtmesh.runtime.durable.messages.order import GAP_RECHECK_NS, MessageOrder
 from crdtmesh.runtime.durable.messages.tasks import task_of
 from crdtmesh.runtime.durable.own_work import is_own
-from crdtmesh.runtime.durable.task import Partition, ScheduledCall
+from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.channels import Channels
@@ -168,7 +168,7 @@ class DurableMessages:
         self._merged = {}
         for backlog in self._backlogs.values():
             self._merge(backlog)
-            self.limits.note_host(backlog)
+            self.limits.record_host(backlog)
         self._ready.update(dict.fromkeys(self._merged))
         self._balancers = {group: each for group, each in self._balancers.items() if each or self.has_host(group.actor)}
 
@@ -184,7 +184,7 @@ class DurableMessages:
 
     # --- `Source`
 
-    def take_woken(self) -> Iterable[Partition]:
+    def take_woken(self) -> Iterable[TaskList]:
         """Returns the consumer groups that the dispatcher should check. Also applies the age limit when due."""
         now_ns = self._kernel.now_ns
         if self._sweep_ns <= now_ns:
@@ -195,7 +195,7 @@ class DurableMessages:
             self._ready.update(self._gaps)
             self._gaps.clear()
         ready, self._ready = self._ready, {}
-        return [Partition(CallKind.MESSAGE, group.actor, group.action) for group in ready]
+        return [TaskList(CallKind.MESSAGE, group.actor, group.action) for group in ready]
 
     def next_ns(self) -> int | None:
         """Returns when `take_woken` next has work; None if no messages are stored."""
@@ -203,13 +203,13 @@ class DurableMessages:
             return self._kernel.now_ns
         return self._gaps_ns if self._gaps else self._sweep_ns if self._backlogs else None
 
-    def has_tasks(self, partition: Partition) -> bool:
+    def has_tasks(self, task_list: TaskList) -> bool:
         """Whether any messages are stored for a consumer group, including those in flight."""
-        return Group(partition.actor, partition.action) in self._merged
+        return Group(task_list.actor, task_list.action) in self._merged
 
-    def take(self, partition: Partition, most: int, *, only_own: bool) -> list[ScheduledCall]:
+    def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
         """Hands out a consumer group's next messages, oldest first, as far as its order and its hosts allow."""
-        group = Group(partition.actor, partition.action)
+        group = Group(task_list.actor, task_list.action)
         backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
         # Without the definition this node cannot know whether order is required, and ordered delivery is always safe.
         is_ordered = definition is None or group.action in definition.in_order
@@ -261,27 +261,27 @@ class DurableMessages:
             self._replica.update(stored.block, [removal], ticket=None, wall_ms=self._kernel.wall_ms)
         return True
 
-    def started(self, partition: Partition, task: ScheduledCall) -> Mapping[str, str]:
+    def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
         """Chooses a host for a message, if its group's hosts share the messages.
 
         Returns metadata that routes it there.
         """
-        balancer = self._balancers.get(Group(partition.actor, partition.action))
+        balancer = self._balancers.get(Group(task_list.actor, task_list.action))
         consumer = None if balancer is None else balancer.assign(now_ns=self._kernel.now_ns)
         if consumer is None:
             return {}
         self._assigned[task.key] = consumer
         return consumer.metadata
 
-    def ended(self, partition: Partition, task: ScheduledCall, failure: CallFailure | None) -> None:
+    def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
         """Frees the capacity that an attempt used at its host, if the group's hosts share the messages."""
         if (consumer := self._assigned.pop(task.key, None)) is not None:
-            group = Group(partition.actor, partition.action)
+            group = Group(task_list.actor, task_list.action)
             has_answered = failure is None or failure.code is ErrorCode.HANDLER_ERROR
             self._balancers[group].ended(consumer, has_answered=has_answered, now_ns=self._kernel.now_ns)
             self._ready[group] = None
 
-    def put_back(self, partition: Partition, task: ScheduledCall) -> None:
+    def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
         """Makes a message that the dispatcher had taken available again, unless it has been removed since."""
         block, name = block_of(task.key)
         if (backlog := self._backlog_of(block)) is not None:

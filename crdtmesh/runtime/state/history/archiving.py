@@ -20,8 +20,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Part
-from crdtmesh.runtime.state.history.blocks import beginnings_key, clearing, keeping, open_key
-from crdtmesh.runtime.state.history.reading import events_after, place_before, tail_in
+from crdtmesh.runtime.state.history.blocks import archive_changes, beginnings_key, open_key, truncation_changes
+from crdtmesh.runtime.state.history.reading import events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.history.recording import BaseSnapshot
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
@@ -91,25 +91,25 @@ class ArchiveProgress:
 
         Complexity: O(1) for most writes. Archives a part every PART events, and packs a block every BLOCK events.
         """
-        beside: list[Part] = []
+        companions: list[Part] = []
         if self.beginning is not None:
             place, type_url, data = self.beginning
             self.beginning, self.cut = None, place
-            beside.append((beginnings_key(state, tail.life), [Operation("put", (str(place), [type_url, data]))]))
+            companions.append((beginnings_key(state, tail.life), [Operation("put", (str(place), [type_url, data]))]))
         if self.cut > tail.begin:
             tail = tail.beginning_at(self.cut)
-        if not beside and (len(tail.parts) > 1 or not tail.last % PART):
+        if not companions and (len(tail.parts) > 1 or not tail.last % PART):
             parts = tail.full_parts(self.confirmed)
             if parts:
                 entry = replica.read(open_key(state, tail.life))
-                beside += keeping(state, tail, entry, parts, may_split=self.may_split)
+                companions += archive_changes(state, tail, entry, parts, may_split=self.may_split)
                 tail = tail.without(self.confirmed)
-        if not beside and self.begun > self._cleared:
-            beside = clearing(replica, state, tail.life, self.begun)
-            self._cleared = self._cleared if beside else self.begun
+        if not companions and self.begun > self._cleared:
+            companions = truncation_changes(replica, state, tail.life, self.begun)
+            self._cleared = self._cleared if companions else self.begun
         self.latest = UnconfirmedEvents(self, tail.last, tail.begin)
         self.is_large = tail.size_bytes > LARGE_TAIL_BYTES
-        return tail, beside
+        return tail, companions
 
     def expire(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, now_ms: int) -> int:
         """Schedules the truncation of expired events. Returns the last one's sequence number; 0 if none expired.
@@ -121,7 +121,7 @@ class ArchiveProgress:
         Complexity: O(log(events)) blocks, and one page of expired events.
         """
         begin, before_ms, place = tail_in(replica, state).begin, now_ms - history_ms, 0
-        last = place_before(replica, state, before_ms)
+        last = last_event_before(replica, state, before_ms)
         # The binary search above assumes ascending timestamps. If one event has a timestamp that is far too early, the
         # search would also expire the recent events before it, so each event is checked again.
         for number, event in events_after(replica, state, begin, most=min(last - begin, FOLDED_MAX)).events:

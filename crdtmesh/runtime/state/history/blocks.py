@@ -147,7 +147,7 @@ def part_of(kept: object) -> bytes:
         return b""
 
 
-def keeping(
+def archive_changes(
     state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]], *, may_split: bool = True
 ) -> list[Part]:
     """Returns the changes that archive `parts`, which are numbered groups of `PART` consecutive events.
@@ -182,7 +182,7 @@ def keeping(
     return [(open_key(state, tail.life), changes), *own] if changes else own
 
 
-def clearing(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
+def truncation_changes(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
     """Returns the next batch of changes that remove data before a truncation point; empty if no such data is left."""
     changes: list[Part] = []
     over = [place for place in numbered(replica.read(beginnings_key(state, life))) if place < begin]

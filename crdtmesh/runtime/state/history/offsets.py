@@ -96,7 +96,7 @@ def delivery_in(operation_id: str) -> EventDelivery | None:
         return None
 
 
-def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
+def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
     """Returns a projection's offset in one history, and whether the offset is certain.
 
     It is uncertain if it may have been moved to a companion entry, of which other nodes may have a newer version. The
@@ -112,18 +112,18 @@ def place_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, li
         return (place if noted == life else None if noted > life else 0), True
     if not (places and _HEAD.unpack_from(places)[1]):
         return 0, True
-    entry = replica.read(beside(state, places, source, life))
+    entry = replica.read(offset_key(state, places, source, life))
     value = None if entry is None else entry.value()
     return (value if isinstance(value, int) else 0), False
 
 
-def beside(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
+def offset_key(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
     """Returns the key of the entry that holds a projection's offset for one source, once it is no longer embedded."""
     own, _ = _HEAD.unpack_from(places)
     return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
 
 
-def life_of(places: bytes) -> int:
+def generation_of(places: bytes) -> int:
     """Returns the generation of a projection's offsets, which changes when its state is deleted; 0 for no offsets."""
     return int(_HEAD.unpack_from(places)[0]) if places else 0
 
@@ -131,7 +131,7 @@ def life_of(places: bytes) -> int:
 def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
     """Returns a projection's offsets by source name and generation. Complexity: O(offsets of all projections)."""
     found: dict[tuple[bytes, int], int] = {}
-    prefix = f"{state.key}{PLACES_MARK}{life_of(places):x}."
+    prefix = f"{state.key}{PLACES_MARK}{generation_of(places):x}."
     for key in replica.marked(PLACE_TYPE, prefix) if places else ():
         entry = replica.peek(key) if key.system == state.system and key.key.startswith(prefix) else None
         if entry is not None and isinstance(place := entry.value(), int):
@@ -142,7 +142,7 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
     return found
 
 
-def noting(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:
+def with_delivery(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:
     """Returns the embedded offsets after one more event was applied.
 
     Args:
@@ -192,7 +192,7 @@ class OffsetProgress:
             places = self._without_kept(places)
             moved = list(self._oldest(places))
             if moved and (moved[-1][3] > self._copied or last >= self._tried + MOVED_AT_ONCE):
-                parts = [(beside(state, places, *note[:2]), [Operation("set", (note[2],))]) for note in moved]
+                parts = [(offset_key(state, places, *note[:2]), [Operation("set", (note[2],))]) for note in moved]
                 self._copied, self._tried, copied = moved[-1][3], last, moved[-1][3]
         self.latest = UnconfirmedOffsets(self, last, copied)
         return places, parts

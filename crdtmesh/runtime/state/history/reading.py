@@ -25,13 +25,13 @@ from crdtmesh.runtime.state.history.blocks import (
     PARTS,
     beginnings_key,
     block_key,
-    clearing,
     entries_of_block,
     numbered,
     open_key,
     part_key,
     part_of,
     truncated_entries,
+    truncation_changes,
     unpacked,
 )
 from crdtmesh.runtime.state.history.events import Event, decoded
@@ -97,7 +97,7 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
     found: list[tuple[int, Event]] = []
     size_bytes, is_behind = 0, False
     while place < tail.last and len(found) < most and size_bytes < PAGE_BYTES_MAX and not is_behind:
-        events = _behind(replica, state, tail, place, most - len(found))
+        events = _read_after(replica, state, tail, place, most - len(found))
         is_behind = not events
         found += list(enumerate(events, place + 1))
         place += len(events)
@@ -105,7 +105,7 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
     return Page(found, tail.life, tail.begin, tail.last, tail.first - 1, is_behind)
 
 
-def beginning_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, bytes] | None:
+def base_snapshot_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str, bytes] | None:
     """Returns the actor's state before its oldest remaining event, as (type URL, bytes); None if none is stored."""
     match numbered(replica.read(beginnings_key(state, page.life))).get(page.begin):
         case (str(type_url), bytes(data)):
@@ -129,11 +129,11 @@ def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
     tail = NO_EVENTS if view is None else opaque.lineage_in(view.store).events
     if not tail.last:
         return False
-    oldest = _behind(replica, state, tail, tail.begin, 1)
-    return bool(oldest and oldest[0].at_ms < at_ms) or bool(clearing(replica, state, tail.life, tail.begin))
+    oldest = _read_after(replica, state, tail, tail.begin, 1)
+    return bool(oldest and oldest[0].at_ms < at_ms) or bool(truncation_changes(replica, state, tail.life, tail.begin))
 
 
-def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
+def last_event_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
     """Returns the sequence number of the last event before a time, by binary search.
 
     Complexity: O(log(events)) blocks; O(1) if all events or no events are before the time.
@@ -143,7 +143,7 @@ def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
     ends = iter((last - 1, first))
     while first < last:
         middle = next(ends, (first + last) // 2)
-        found = _behind(replica, state, tail, middle, 1)
+        found = _read_after(replica, state, tail, middle, 1)
         # An event that has not arrived at this node may be recent, so it must not count as expired.
         if not found or found[0].at_ms >= at_ms:
             last = middle
@@ -152,7 +152,7 @@ def place_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
     return last
 
 
-def _behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
+def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
     """Returns the events after `place` from one block or from the tail; none if this node lacks them.
 
     `most` is the number of events wanted. The open block is read in whole parts, so a few more may be returned.

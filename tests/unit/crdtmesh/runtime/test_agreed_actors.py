@@ -88,7 +88,7 @@ class Cluster:
     def leave_to(self, owner: str) -> None:
         """Makes one node the only host of the till, and tells the other nodes."""
         for name, node in self.nodes.items():
-            node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+            node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
             if name != owner:
                 node.lose(self.hosts[name])
                 node.runtime.remote_offers_changed({owner: self.nodes[owner].runtime.offers()})
@@ -454,7 +454,7 @@ def test_activation_without_a_ballot_takes_one_where_a_voter_has_promised_one() 
 def test_routed_call_is_not_sent_again_after_its_result_was_refused_because_of_an_older_node() -> None:
     mesh = Cluster(replace(DEFINITION, history_ms=1_000))
     mesh.leave_to("a")
-    mesh.nodes["a"].runtime.keep_calls(are_kept=True, is_work_kept=False)
+    mesh.nodes["a"].runtime.set_mesh_support(supports_calls=True, supports_work=False)
     call = mesh.call("b")
     answer(mesh.hosts["a"], "x")
     for _ in range(4):

@@ -129,7 +129,7 @@ def test_call_to_an_opaque_state_is_applied_once() -> None:
 @pytest.mark.parametrize("is_opaque", [False, True])
 def test_retry_gets_the_reply_of_the_first_attempt(*, is_opaque: bool) -> None:
     node = Node()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     host = node.connect(definition(TILL, None if is_opaque else "PNCounter", is_stateful=True))
     node.enlist("a")
     node.runtime.use_ballots(has_ballots=True)

@@ -12,7 +12,7 @@ from crdtmesh.runtime.refusals import (
     HANDLER_MESSAGE_CHARS_MAX,
     INSUFFICIENT_RIGHTS,
     REFUSAL_CHARS_MAX,
-    told,
+    for_caller,
     with_refusal,
 )
 
@@ -24,13 +24,13 @@ def failure(words: str) -> CallFailure:
 
 
 def test_message_and_refusal_survive_a_round_trip() -> None:
-    assert ("only 3 left", SOLD_OUT) == told(failure(with_refusal("only 3 left", SOLD_OUT)))[3:]
+    assert ("only 3 left", SOLD_OUT) == for_caller(failure(with_refusal("only 3 left", SOLD_OUT)))[3:]
 
 
 def test_long_message_is_truncated_and_the_refusal_stays_whole() -> None:
     text = with_refusal("x" * 5_000, SOLD_OUT)
     assert HANDLER_MESSAGE_CHARS_MAX == len(text)
-    assert SOLD_OUT == told(failure(text)).refusal
+    assert SOLD_OUT == for_caller(failure(text)).refusal
 
 
 def test_a_refusal_that_is_too_long_is_left_out() -> None:
@@ -41,8 +41,8 @@ def test_a_refusal_that_is_too_long_is_left_out() -> None:
     "words", ["no", "no\x1f", "a\x1fb", 'a\x1f{"reason": 1, "values": {}}', "a\x1f[]", "a\x1f[" * 9]
 )
 def test_handler_message_is_not_mistaken_for_a_refusal(words: str) -> None:
-    assert failure(words) == told(failure(words))
+    assert failure(words) == for_caller(failure(words))
 
 
 def test_insufficient_rights_are_reported_as_an_invalid_operation() -> None:
-    assert ErrorCode.INVALID_OPERATION is told(failure(with_refusal("no", INSUFFICIENT_RIGHTS))).code
+    assert ErrorCode.INVALID_OPERATION is for_caller(failure(with_refusal("no", INSUFFICIENT_RIGHTS))).code

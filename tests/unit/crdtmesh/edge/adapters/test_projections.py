@@ -68,8 +68,8 @@ def test_a_contract_says_whom_a_projection_follows_and_who_is_followed(tmp_path:
     routes = (("Put", "Sum"), ("Take", "Less"))
     of_till = Follow("", "Till", from_start=True, routes=(("Pay", "Sum"),), since_ms=7_000)
     assert (Follow("", "Cart", from_start=True, routes=routes), of_till) == sales.follows
-    assert (60_000, True) == (cart.history_ms, cart.tells_states)
-    assert (DAY_MS, True) == (till.history_ms, till.tells_states)
+    assert (60_000, True) == (cart.history_ms, cart.records_states)
+    assert (DAY_MS, True) == (till.history_ms, till.records_states)
 
 
 def test_a_projection_of_nobody_is_an_actor_like_others() -> None:

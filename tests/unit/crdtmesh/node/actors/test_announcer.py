@@ -132,15 +132,15 @@ def _voters(bench: Bench, announcer: Announcer, *names: str) -> None:
 
 async def test_ballots_are_used_while_no_voter_is_of_an_older_version(bench: Bench) -> None:
     announcer = _announcer(bench)
-    own_work = bench.engine.runtime._turns.own_work
+    state_access = bench.engine.runtime._turns.state_access
     _voters(bench, announcer, "a", "b")
     announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.BALLOTS}})
     assert ["b"] == announcer.awaits
-    assert not own_work.has_ballots
+    assert not state_access.has_ballots
 
     announcer.members_changed({"a": "00", "b": "02"})
     assert [] == announcer.awaits
-    assert own_work.has_ballots
+    assert state_access.has_ballots
 
 
 async def test_voter_that_was_of_an_older_version_when_it_went_away_is_waited_for(bench: Bench) -> None:
@@ -185,10 +185,10 @@ async def test_other_work_waits_for_nodes_that_keep_calls_but_do_none(bench: Ben
     kernel = bench.engine.runtime._kernel
     announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.WORK}})
     assert (["b"], []) == (announcer.idle, announcer.forgetful)
-    assert not kernel.keeps_work
+    assert not kernel.all_support_work
     announcer.members_changed({"a": "00", "b": "02"}, {"b": ABILITIES})
     assert [] == announcer.idle
-    assert kernel.keeps_work
+    assert kernel.all_support_work
 
 
 async def test_node_without_hosts_says_that_it_compares_ballots_when_there_are_others(bench: Bench) -> None:

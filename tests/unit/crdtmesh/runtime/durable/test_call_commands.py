@@ -150,5 +150,5 @@ def test_schedules_are_refused_for_unknown_actors_and_while_an_older_node_is_pre
     cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="local")
     assert ErrorCode.UNKNOWN_ACTOR == node.failure(asked(node, "schedule", cron)).code
     node.connect(reporting(""))
-    node.runtime.keep_calls(are_kept=True, is_work_kept=False)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
     assert "crdtmesh status" in node.failure(asked(node, "schedule", cron)).message

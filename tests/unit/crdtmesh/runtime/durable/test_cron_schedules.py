@@ -40,7 +40,7 @@ def agreeing(name: str = "a") -> Node:
     node = Node(name)
     node.enlist(name)
     node.runtime.use_ballots(has_ballots=True)
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.advance(MINUTE_MS - node.wall_ms % MINUTE_MS)
     return node
 
@@ -206,11 +206,11 @@ def test_instances_have_schedules_once_they_were_called() -> None:
 
 def test_schedules_wait_for_nodes_that_would_misread_them() -> None:
     node = agreeing()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=False)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
     node.connect(reporting())
     after(node, MINUTE_MS)
     assert [] == list(node.runtime.crons)
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     after(node, 1)
     assert 1 == len(list(node.runtime.crons))
 
@@ -263,7 +263,7 @@ def test_schedule_goes_on_if_the_clock_is_set_back_while_an_occurrence_is_postpo
 def test_next_occurrence_stays_scheduled_if_another_node_claims_one_just_before_it_is_due_here():
     schedules, key = ScheduledCalls(Node().replica, "run"), EntryKey(SYSTEM, "report", OPAQUE_TYPE)
     for at_ms in (1_000, 1_000, 2_000):
-        schedules.note(at_ms, key)
+        schedules.schedule_at(at_ms, key)
     assert [[key], [key], []] == [list(schedules.due(now_ns=0, now_ms=now_ms)) for now_ms in (1_000, 2_000, 3_000)]
 
 

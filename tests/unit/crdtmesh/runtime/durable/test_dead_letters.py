@@ -7,14 +7,14 @@ from crdtmesh.runtime.durable import dead_letters
 from crdtmesh.runtime.durable.dead_letters import RETENTION_MS
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, plain
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Host, Node
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
 
 def failing(node: Node, host: Host, payload: bytes = b"asked") -> None:
     """A turn stores an outbox call with its state, and the handler of that call raises."""
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.call(STOCK, "increment")
     asked = effect(ECHO, payload, action="fail", scheduled_ms=node.wall_ms)
     answer(host, one(host), after=workflow(effects=(asked,), route=None))
@@ -81,7 +81,7 @@ def test_dead_letter_keeps_the_details_of_its_call() -> None:
     node = Node()
     about = CallDetails(CallKind.JOB, "operator anna", {"ttl_ms": 5})
     calls = ScheduledCalls(node.replica, "run")
-    key, _ = calls.add(1, plain(ECHO, "echo", "", b"", {}, None, about), wall_ms=1, now_ms=1)
+    key, _ = calls.add(1, stored_call(ECHO, "echo", "", b"", {}, None, about), wall_ms=1, now_ms=1)
     found = calls.find(key)
     assert found is not None
     assert about == found.about

@@ -49,7 +49,7 @@ def keeping(name: str = "a") -> Node:
     node = Node(name)
     node.enlist(name)
     node.runtime.use_ballots(has_ballots=True)
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node
 
 

@@ -25,7 +25,7 @@ TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
 def keeping(*definitions: Any) -> tuple[Node, Host]:
     """Returns a node for which all peers support outbox calls, and its host."""
     node = Node()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node, node.connect(*definitions)
 
 

@@ -4,14 +4,14 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_list import SHOWN_MS_MAX, Selection
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.state.durable_calls import DELAY_MS_MAX, plain
+from crdtmesh.runtime.state.durable_calls import DELAY_MS_MAX, stored_call
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Node
 
 DAY_MS = 24 * 3_600_000
 
 
 def store(node, actor, at_ms):
-    call = plain(actor, "echo", "", b"", {}, None)
+    call = stored_call(actor, "echo", "", b"", {}, None)
     node.runtime._scheduler.schedules.add(at_ms, call, wall_ms=node.wall_ms, now_ms=node.wall_ms)
     node.advance(1)
 
@@ -58,7 +58,7 @@ def test_call_that_fails_at_once_when_it_gets_a_free_slot_is_retried() -> None:
     node = Node(mailbox_max=1)
     host = node.connect()
     store(node, ECHO, node.wall_ms)
-    call = plain(ECHO, "new", "", b"", {}, None)
+    call = stored_call(ECHO, "new", "", b"", {}, None)
     node.runtime._scheduler.schedules.add(node.wall_ms, call, wall_ms=node.wall_ms, now_ms=node.wall_ms)
     node.advance(1)
     (turn,) = host.take()

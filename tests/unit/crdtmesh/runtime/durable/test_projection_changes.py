@@ -251,7 +251,7 @@ def test_lag_is_reported_while_no_host_runs_the_projection():
 
 
 def test_sourceable_actor_has_an_event_for_every_action_with_the_calls_metadata():
-    shop = shop_with("count", source=carts(tells_states=True))
+    shop = shop_with("count", source=carts(records_states=True))
     for _ in range(2):
         extra = CallExtra({"tenant": "acme", "crdtmesh.headers": "{}"}, None)
         shop.node.call(ANN, "add", b"ann1", extra=extra)
@@ -263,7 +263,7 @@ def test_sourceable_actor_has_an_event_for_every_action_with_the_calls_metadata(
 
 
 def test_state_too_large_for_an_event_is_a_gap():
-    shop = shop_with("count", source=carts(tells_states=True))
+    shop = shop_with("count", source=carts(records_states=True))
     shop.node.call(ANN, "add")
     (turn,) = shop.hosts[0].take()
     large = TurnEffects(state=OpaqueState("t", b"x" * (EVENT_BYTES_MAX + 1)))

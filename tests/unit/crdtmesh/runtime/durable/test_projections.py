@@ -38,7 +38,7 @@ def agreeing() -> Node:
     node = Node()
     node.enlist("a")
     node.runtime.use_ballots(has_ballots=True)
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node
 
 
@@ -239,7 +239,7 @@ def test_events_of_a_source_whose_node_is_gone_are_still_delivered() -> None:
 def test_projection_with_routes_gets_the_states_of_selected_actions() -> None:
     node = agreeing()
     follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))
-    shop = Shop(node, carts(tells_states=True), definition(SALES, is_stateful=True, follows=(follow,)))
+    shop = Shop(node, carts(records_states=True), definition(SALES, is_stateful=True, follows=(follow,)))
     shop.put("ann1")
     for number in range(300):
         node.call(ANN, "remove", b"ann%d" % number)

@@ -4,7 +4,7 @@ import pytest
 
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.state.durable_calls import plain
+from crdtmesh.runtime.state.durable_calls import stored_call
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
 from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
@@ -65,7 +65,7 @@ def test_delayed_call_waits_although_the_clock_of_its_node_is_past_its_due_time(
 def test_unmarked_call_of_an_older_node_whose_clock_is_ahead_runs_at_once():
     a, b, hosts = two_voters()
     a.wall_ms += HOUR_MS
-    call = plain(ECHO, "echo", "", b"", {}, None)
+    call = stored_call(ECHO, "echo", "", b"", {}, None)
     a.runtime._scheduler.schedules.add(a.wall_ms + 1, call, wall_ms=a.wall_ms, now_ms=0)
     run(1_000, a, b)
     assert 1 == sum(len(answer_all(host)) for host in hosts)

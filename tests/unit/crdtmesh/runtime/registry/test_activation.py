@@ -155,7 +155,7 @@ def test_longest_idle_actors_are_evicted_at_the_activation_limit() -> None:
     host.run_all()
     assert node.reply(call)
     assert [actors[1]] == host.released
-    assert (2, 1) == (node.runtime.active, node.runtime.put_out_early)
+    assert (2, 1) == (node.runtime.active, node.runtime.evicted_count)
 
 
 def test_new_activation_is_refused_at_the_limit_while_all_activations_are_busy() -> None:

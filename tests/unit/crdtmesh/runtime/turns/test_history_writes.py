@@ -8,7 +8,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure, TurnEffects
 from crdtmesh.runtime.state.history.archiving import CHECK_MS_MIN
 from crdtmesh.runtime.state.history.blocks import BLOCK, BLOCK_TYPE, PART_MARK
-from crdtmesh.runtime.state.history.reading import beginning_of, entries_of, events_after, tail_in
+from crdtmesh.runtime.state.history.reading import base_snapshot_of, entries_of, events_after, tail_in
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
 from crdtmesh.runtime.state.history.tail import PART
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -104,7 +104,7 @@ def with_applies_after(state):
     node.lose(host)
     host = node.connect(definition(CART, is_stateful=True, history_ms=DAY_MS, actions=frozenset({"add", FOLD_ACTION})))
     node.reply(put(node, host, 1, "ItemPut"))
-    return beginning_of(node.replica, CART_KEY, events_after(node.replica, CART_KEY, 0))
+    return base_snapshot_of(node.replica, CART_KEY, events_after(node.replica, CART_KEY, 0))
 
 
 def test_state_from_before_the_first_event_becomes_the_base_snapshot():

@@ -34,7 +34,7 @@ def test_write_is_resolved_if_its_successor_was_preempted_by_a_ballot_that_never
 def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     mesh = Cluster(replace(DEFINITION, deactivation_timeout_ms=1_000))
     for node in mesh.nodes.values():
-        node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     writer = mesh.nodes["a"]
     mesh.add("a", "1")
     mesh.cut("ab", "ac")

@@ -21,7 +21,7 @@ class Cluster:
         self.turns = {name: [] for name in names}
         self.nodes[names[0]].enlist(*names)
         for name, node in self.nodes.items():
-            node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+            node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
             node.runtime.record_owners(is_enabled=records_owners)
             self.add_host(name)
         self.heal()

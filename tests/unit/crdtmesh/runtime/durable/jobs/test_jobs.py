@@ -36,7 +36,7 @@ AGAIN_MS = JOB_DEFAULTS.policy.backoff_ms
 def node_with_host(**changes: Any) -> tuple[Node, Host]:
     """Returns a node with jobs enabled, and one host."""
     node = Node()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.runtime.record_owners(is_enabled=True)
     node.runtime.use_ballots(has_ballots=True)
     node.enlist("a")
@@ -76,15 +76,15 @@ def test_job_stores_its_result() -> None:
 def test_turn_can_submit_a_job_once_all_nodes_support_jobs() -> None:
     node, host = node_with_host()
     effect = Invocation(ECHO, "echo", TYPE_URL, b"film", True, None, {JOB_METADATA: "j1"}, node.wall_ms, ())
-    for is_work_kept in (False, True):
-        node.runtime.keep_calls(are_kept=True, is_work_kept=is_work_kept)
+    for supports_work in (False, True):
+        node.runtime.set_mesh_support(supports_calls=True, supports_work=supports_work)
         call = node.call(STOCK, "increment")
         (asking,) = host.take()
         host.queue.clear()
         did = TurnEffects((Operation("increment", (1,)),), workflow=Workflow((effect,), None, None))
         host.answer([(asking.number, TYPE_URL, b"", did)], [])
         node.advance(1)
-        if not is_work_kept:
+        if not supports_work:
             assert "not all nodes" in node.failure(call).message
             assert [] == host.take()
     node.advance(1)  # the call that submits it comes first

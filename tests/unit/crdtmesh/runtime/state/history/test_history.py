@@ -25,7 +25,7 @@ from crdtmesh.runtime.state.history.blocks import (
     unpacked,
 )
 from crdtmesh.runtime.state.history.events import Event
-from crdtmesh.runtime.state.history.reading import beginning_of, events_after, place_before, tail_in
+from crdtmesh.runtime.state.history.reading import base_snapshot_of, events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, UPDATED, BaseSnapshot, Emitted
 from crdtmesh.runtime.state.history.tail import PART, Tail
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -40,7 +40,7 @@ CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")
 def keeping(**changes: Any) -> tuple[Node, Host]:
     """Returns a single node, and its host with an event-sourced cart."""
     node = Node()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.runtime.record_owners(is_enabled=True)
     host = node.connect(definition(CART, is_stateful=True, **{"history_ms": 1_000, **changes}))
     node.enlist("a")
@@ -128,7 +128,7 @@ def test_a_refused_turn_leaves_no_event() -> None:
 
 def test_actor_with_a_history_refuses_turns_while_an_older_node_is_present() -> None:
     node, host = keeping()
-    node.runtime.keep_calls(are_kept=True, is_work_kept=False)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
     call = put(node, host, 1, "ItemPut")
     assert ErrorCode.NO_HOST == node.failure(call).code
     assert node.replica.read(CART_KEY) is None
@@ -164,7 +164,7 @@ def test_host_computes_a_base_snapshot_before_events_are_truncated() -> None:
     put(node, host, 8, "new")
     page = events_after(node.replica, CART_KEY, 0)
     assert (3, [(4, "new"), (5, "new")]) == (page.begin, names(node))
-    assert ("t", b"folded") == beginning_of(node.replica, CART_KEY, page)
+    assert ("t", b"folded") == base_snapshot_of(node.replica, CART_KEY, page)
 
 
 def test_client_cannot_truncate_a_history() -> None:
@@ -231,7 +231,7 @@ def test_histories_take_little_more_than_their_lines_compressed(count: int) -> N
         lines.append(json.dumps(line))
     for events in histories.values():
         tail = Tail(life=1).followed_by(events)
-        moved = blocks.keeping(CART_KEY, tail, None, tail.full_parts(tail.last))
+        moved = blocks.archive_changes(CART_KEY, tail, None, tail.full_parts(tail.last))
         size += len(tail.without(tail.last).encoded())
         written = [operation.arguments[-1] for _, operations in moved for operation in operations]
         size += sum(len(each) for each in written if isinstance(each, bytes))
@@ -252,17 +252,17 @@ def test_search_by_time_checks_both_ends_of_the_history_first(monkeypatch: pytes
         put(node, host, number, "Put")
     times = [event.at_ms for _, event in events_after(node.replica, CART_KEY, 0, most=2 * BLOCK).events]
     sought = (0, 1, PART, BLOCK - 1, BLOCK, BLOCK + PART + 1, len(times) - 1)
-    assert list(sought) == [place_before(node.replica, CART_KEY, times[place]) for place in sought]
-    assert len(times) == place_before(node.replica, CART_KEY, times[-1] + 1)
+    assert list(sought) == [last_event_before(node.replica, CART_KEY, times[place]) for place in sought]
+    assert len(times) == last_event_before(node.replica, CART_KEY, times[-1] + 1)
     looks: list[int] = []
 
     def behind(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
         looks.append(place)
         return look(replica, state, tail, place, most)
 
-    look = reading._behind
-    monkeypatch.setattr(reading, "_behind", behind)
-    place_before(node.replica, CART_KEY, times[0])
+    look = reading._read_after
+    monkeypatch.setattr(reading, "_read_after", behind)
+    last_event_before(node.replica, CART_KEY, times[0])
     assert [len(times) - 1, 0] == looks
 
 
