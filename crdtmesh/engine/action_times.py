@@ -51,7 +51,7 @@ class ActionTimes:
         self._until_s = self._clock_s() + MEASURE_FOR_S
         return dict(self._spent)
 
-    def handed_out(self, columns: TurnColumns) -> None:
+    def record_starts(self, columns: TurnColumns) -> None:
         """Records the start time of turns that are being sent to a host, if measuring is on."""
         now_s = self._clock_s()
         if now_s > self._until_s:

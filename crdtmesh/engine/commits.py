@@ -55,7 +55,7 @@ class Commits:
         self._reported = on_disk
         return on_disk
 
-    def await_them(self, *, is_awaited: bool) -> bool:
+    def set_awaited(self, *, is_awaited: bool) -> bool:
         """Sets whether a finished commit must wake the loop.
 
         Returns True if it must and a commit has already finished unreported. The caller then has to wake the engine

@@ -410,7 +410,7 @@ class Engine:
             for future in done:
                 if not future.done():
                     future.set_result(None)
-        if self.commits.await_them(is_awaited=replica.awaits_disk) or replica.has_news:
+        if self.commits.set_awaited(is_awaited=replica.awaits_disk) or replica.has_news:
             self.wake()  # the runtime may have used the replica after its outputs were taken
         if persist is not None:
             # Start the write last. The store's thread needs the GIL, so starting it earlier would only make both

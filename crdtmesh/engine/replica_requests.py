@@ -55,12 +55,12 @@ class ReplicaRequests:
                 for row in self._replica.unmeasured(update):
                     await self._offload(row.work)
                     row.use()
-                large = self._replica.begin_long(update, wall_ms=self._wall_ms())
+                large = self._replica.begin_offloaded(update, wall_ms=self._wall_ms())
                 if large is None:
                     return
                 await self._offload(large.work)
                 large.use()
-                if update.worked_out is large:
+                if update.precomputed is large:
                     return
 
     async def read_at(self, key: EntryKey, level: Level, *, timeout_ns: int) -> ReadAt:
@@ -133,12 +133,12 @@ class ReplicaRequests:
 
     async def explained(self, key: EntryKey) -> Explanation:
         """Returns this node's explanation of an entry. For a large entry it is computed in the worker thread."""
-        noted = self._replica.noted(key)
-        if self._replica.options.is_long(noted.length):
-            await self._offload(noted.work)
+        captured = self._replica.capture(key)
+        if self._replica.options.is_large(captured.length):
+            await self._offload(captured.work)
         else:
-            noted.work()
-        return noted.found
+            captured.work()
+        return captured.found
 
     async def explain_at(self, peer: str, key: EntryKey, *, timeout_ns: int) -> Explanation | None:
         """Returns a peer's explanation of an entry, or None if the peer has no link or does not respond in time.

@@ -37,7 +37,7 @@ class Sinks:
     def deliver(self, outgoing: Outgoing) -> None:
         """Delivers turns, replies and topic messages. Outputs for receivers that have disconnected are dropped."""
         for host, turns in outgoing.hosts:
-            self.times.handed_out(turns)
+            self.times.record_starts(turns)
             if (sink := self.hosts.get(host)) is not None:
                 sink.deliver_turns(turns)
         for caller, replies in outgoing.callers:

@@ -47,11 +47,11 @@ class WatchStream:
             self._check()
             batch = watch.queue[0]
             token = self._streams.watches.token(watch, batch)
-            if batch.is_told:
+            if batch.is_resolved:
                 return batch, token
             # Computing the changes of a large entry is slow, so it runs in a thread.
-            batch = await asyncio.to_thread(batch.told)
-            if not batch.says_nothing:
+            batch = await asyncio.to_thread(batch.resolved)
+            if not batch.is_empty:
                 return batch, token
             self.done()
 

@@ -78,13 +78,13 @@ class EventWriter:
         for part in event.parts:
             self.formats.check(part.name, part.delta.store)
         if shard.system == MESH_SYSTEM:
-            self._kernel.look_again()
+            self._kernel.recheck_voter_lists()
         if push:
             self.encode_unsent()
             self._expect(shard.system, event)
             head = messages.header(messages.Kind.PUSH, self._kernel.systems.shards, shard.system)
-            self._depart(shard.system, head + push, [(shard.number, [event])])
-            self._keep_bound()
+            self._log_and_send(shard.system, head + push, [(shard.number, [event])])
+            self._store_clock_bound()
             return
         sections = self._unsent.get(shard.system)
         if sections is None:
@@ -147,7 +147,7 @@ class EventWriter:
     def _postpone(self, interval_ms: int) -> None:
         if interval_ms != NEVER_MS:
             kernel = self._kernel
-            kernel.timers.arm_by((Timer.WRITE, None), kernel.turn_ns + interval_ms * _MILLISECOND_NS)
+            kernel.timers.arm_by((Timer.WRITE, None), kernel.tick_ns + interval_ms * _MILLISECOND_NS)
 
     def settle(self) -> None:
         """Makes the next flush write all records whose disk write was postponed."""
@@ -169,14 +169,14 @@ class EventWriter:
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
-            self._expiry.noted(entry)
+            self._expiry.on_changed(entry)
             self.formats.check(entry.name, entry.store)
         if changes:
             self._kernel.events.extend(
                 [Changed(entry.key, touched, False, entry.version) for entry, touched in changes]
             )
             if changes[0][0].key.system == MESH_SYSTEM:
-                self._kernel.look_again()
+                self._kernel.recheck_voter_lists()
 
     def announce_rows(self, system: str, names: Sequence[EntryName]) -> None:
         """Emits `Changed` for entries that arrived as encoded rows, without decoding them."""
@@ -184,7 +184,7 @@ class EventWriter:
             self.formats.check_rows(self._kernel.systems.make(system).shard_of(names[0].key), names)
         self._kernel.events.extend([Changed(EntryKey(system, *name), WHOLE, False, 1) for name in names])
         if system == MESH_SYSTEM:
-            self._kernel.look_again()
+            self._kernel.recheck_voter_lists()
 
     def recent(self, system: str) -> RecentFrames:
         """Returns the recently seen PUSH messages of a system."""
@@ -233,11 +233,11 @@ class EventWriter:
             assert system is not None
             head = messages.header(messages.Kind.PUSH, systems.shards, name)
             for body, batch in self._frames.encode(system.table, systems.clock.time, sorted(sections.items())):
-                self._depart(name, head + body, batch)
+                self._log_and_send(name, head + body, batch)
         self._unsent = {}
-        self._keep_bound()
+        self._store_clock_bound()
 
-    def _keep_bound(self) -> None:
+    def _store_clock_bound(self) -> None:
         """Stores a new upper bound for the hybrid clock if needed, in the commit group of the events just encoded.
 
         After a restart the clock starts at the stored bound, so it never issues an earlier stamp again.
@@ -246,7 +246,7 @@ class EventWriter:
         if bound_ms is not None:
             self._kernel.barrier.postpone(clock_record(bound_ms))
 
-    def _depart(self, system: str, message: bytes, sections: list[messages.ShardEvents]) -> None:
+    def _log_and_send(self, system: str, message: bytes, sections: list[messages.ShardEvents]) -> None:
         """Logs and sends a push."""
         self.recent(system).remember(message, sections)
         barrier, events = self._kernel.barrier, sum([len(events) for _, events in sections])

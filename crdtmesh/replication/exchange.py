@@ -117,7 +117,7 @@ class Exchange:
         if self._offloaded_messages.offload_join(frame, source, push, system):
             return
         self._systems.keep(system)
-        self._kernel.witness(push.clock, source)
+        self._kernel.observe_stamp(push.clock, source)
         recent = self._event_writer.recent(system.name)
         fresh: list[tuple[Shard, Event]] = []
         count = 0
@@ -162,7 +162,7 @@ class Exchange:
 
     def on_repair(self, source: str, repair: wire.Repair, system: System, frame: wire.Frame) -> None:
         """Handles a REPAIR: joins the states of entries for which this replica was missing events."""
-        self._kernel.witness(repair.clock, source)
+        self._kernel.observe_stamp(repair.clock, source)
         shard = system.shard(repair.shard)
         if not repair.base.issubset(shard.applied):
             self._kernel.reject(source, "stale_repair", "the repair is based on events that are not applied here")
@@ -175,10 +175,10 @@ class Exchange:
         )
         if changes or has_grown:
             if repair.session != NO_SESSION:
-                self._repairer.troubled()
+                self._repairer.reset_backoff()
             self._event_writer.log(frame.message)
         if repair.wants_ack:
-            self._kernel.tell(
+            self._kernel.send_body(
                 source, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, wire.Ack(repair.session, repair.chunk))
             )
         if repair.applied is not None:

@@ -52,13 +52,13 @@ class Kernel:
 
     Attributes:
         now_ns, wall_ms: the monotonic and wall-clock time that the driver last supplied.
-        turn_ns: the time of the driver's last `tick`.
+        tick_ns: the time of the driver's last `tick`.
         timers: deadlines of waiting calls and postponed work.
         maintenance: deadlines of the maintenance tasks that keep replicas converged.
         due: the components that have work to do before the open commit group is closed. Only these are flushed. A
             component adds itself, or the code that changes its inputs adds it.
-        takers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on success or
-            else the reason for the failure. Tickets of all other types belong to the driver.
+        ticket_handlers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on
+            success or else the reason for the failure. Tickets of all other types belong to the driver.
         barrier: holds back tickets and messages until the events that they could reveal are on disk.
         group: the records of the most recently closed commit group, until the driver takes them.
         outbox: messages for peers.
@@ -81,12 +81,12 @@ class Kernel:
         self.options: Final = options
         self.node: Final = node
         self.systems: Final = systems
-        self.now_ns = self.turn_ns = now_ns
+        self.now_ns = self.tick_ns = now_ns
         self.wall_ms = wall_ms
         self.timers: Final[Timers[TimerKey]] = Timers()
         self.maintenance: Final[Timers[MaintenanceTask]] = Timers()
         self.due: Final[set[FlushStep]] = set()
-        self.takers: Final[dict[type, Callable[[Any, str | None], None]]] = {}
+        self.ticket_handlers: Final[dict[type, Callable[[Any, str | None], None]]] = {}
         self.barrier: Final = CommitBarrier()
         self.group: Persist | None = None
         self.outbox: Final = Outbox(options.outgoing_bytes_per_peer_max, options.push_batch_ns)
@@ -129,9 +129,9 @@ class Kernel:
         """Reports that the visible value of an entry has changed."""
         self.events.append(change)
         if change.key.system == MESH_SYSTEM:
-            self.look_again()
+            self.recheck_voter_lists()
 
-    def look_again(self) -> None:
+    def recheck_voter_lists(self) -> None:
         """Makes the next flush run all components that depend on the voter lists.
 
         Called when an entry of the internal system `_mesh`, which holds these lists, changes.
@@ -140,7 +140,7 @@ class Kernel:
 
     # --- checking peers' clocks and our replica id
 
-    def witness(self, time: int, source: str) -> None:
+    def observe_stamp(self, time: int, source: str) -> None:
         """Advances the hybrid clock past a peer's stamp. Raises an alarm instead if the stamp is too far ahead."""
         if self.systems.clock.observe(time, now_ms=self.wall_ms):
             self.ahead.pop(source, None)
@@ -159,7 +159,7 @@ class Kernel:
 
     def check_own_dots(self, shard: Shard, context: CausalContext, source: str) -> None:
         """Requests a new replica id if a peer has dots of our replica id that this node never issued."""
-        if shard.is_above(context) and not self.is_identity_lost:
+        if shard.has_unissued_dots(context) and not self.is_identity_lost:
             self.is_identity_lost = True
             self.alarm(
                 "identity_doubled",
@@ -177,11 +177,11 @@ class Kernel:
 
     def answer(self, answer: Answer) -> None:
         """Delivers a result to the owner of its ticket, which is the driver or a component."""
-        taker = self.takers.get(type(answer.ticket))
-        if taker is None:
+        handler = self.ticket_handlers.get(type(answer.ticket))
+        if handler is None:
             self.events.append(answer)
         else:
-            taker(answer.ticket, None if isinstance(answer, Committed) else type(answer).__name__)
+            handler(answer.ticket, None if isinstance(answer, Committed) else type(answer).__name__)
 
     def answer_settled(self, read: ReadAt) -> None:
         """Delivers the result of a local read once the state that the read saw is on disk."""
@@ -205,9 +205,9 @@ class Kernel:
             self.due.add(FlushStep.EVENT_WRITER)
 
     def _complete(self, ticket: Hashable, error: str | None) -> None:
-        taker = self.takers.get(type(ticket))
-        if taker is not None:
-            taker(ticket, error)
+        handler = self.ticket_handlers.get(type(ticket))
+        if handler is not None:
+            handler(ticket, error)
         else:
             self.events.append(Committed(ticket) if error is None else CommitFailed(ticket, error))
 
@@ -220,7 +220,7 @@ class Kernel:
         elif self.barrier.is_open_awaited:
             self.due.add(FlushStep.EVENT_WRITER)
 
-    def tell(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
+    def send_body(self, peer: str, kind: messages.Kind, body: bytes, system: str = "") -> None:
         """Adds a header to a body and passes it to `send`. `system` is empty if the message concerns no system."""
         self.send(peer, messages.header(kind, self.options.shards, system) + body)
 

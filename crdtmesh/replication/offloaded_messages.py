@@ -62,7 +62,7 @@ class OffloadedMessage(OffloadedWork):
     Args:
         source: the peer that sent the message.
         system: the system that the message concerns; possibly a new system that is not registered yet (a draft).
-        take_back: called with this object after each step.
+        on_step_done: called with this object after each step.
         push: the decoded message, if it is already decoded.
 
     Attributes:
@@ -79,7 +79,7 @@ class OffloadedMessage(OffloadedWork):
         "_ids",
         "_items",
         "_joins",
-        "_take_back",
+        "_on_step_done",
         "contexts",
         "error",
         "frame",
@@ -98,14 +98,14 @@ class OffloadedMessage(OffloadedWork):
         frame: wire.Frame,
         source: str,
         system: System,
-        take_back: Callable[["OffloadedMessage"], None],
+        on_step_done: Callable[["OffloadedMessage"], None],
         push: wire.Push | None = None,
     ) -> None:
         body = frame.body if isinstance(frame.body, bytes) else b""
         self.frame: Final = frame
         self.source: Final = source
         self.system = system
-        self._take_back = take_back
+        self._on_step_done = on_step_done
         self.result: wire.Push | wire.Repair | shard_wire.Stage | None = push
         self.contexts: tuple[CausalContext, ...] = ()
         self.error: CrdtError | None = None
@@ -135,7 +135,7 @@ class OffloadedMessage(OffloadedWork):
 
     def use(self) -> None:
         """Reports to the `on_step_done` callback that the thread has finished decoding or joining."""
-        self._take_back(self)
+        self._on_step_done(self)
 
     def _read(self) -> None:
         body = self.frame.body
@@ -149,7 +149,7 @@ class OffloadedMessage(OffloadedWork):
         except CrdtError as error:
             self.error = error
 
-    def is_read(self, system: System) -> bool:
+    def is_decoded(self, system: System) -> bool:
         """Returns True if decoding is finished: the result can be applied to `system`, or there is an error.
 
         Otherwise adds the message's replica ids to the system's table, and the caller must have it decoded again. Ids
@@ -204,7 +204,7 @@ class OffloadedMessages:
 
     Attributes:
         resumed: the offloaded message that is being applied right now, if any.
-        apply: called with a message after each of its steps; see `take_back`.
+        apply: called with a message after each of its steps; see `finish_step`.
     """
 
     def __init__(self, systems: Systems, emit: Callable[[OffloadedWork], None], options: ReplicationOptions) -> None:
@@ -220,8 +220,8 @@ class OffloadedMessages:
     def offload_decoding(self, frame: wire.Frame, source: str) -> bool:
         """Starts decoding a large message in a thread. Returns False if the caller must handle it on the loop."""
         size_bytes = len(frame.message)
-        is_long = self._options.is_long(size_bytes) and frame.kind in _READ
-        if not is_long or not isinstance(frame.body, bytes):  # a compressed push arrives already unpacked
+        is_large = self._options.is_large(size_bytes) and frame.kind in _READ
+        if not is_large or not isinstance(frame.body, bytes):  # a compressed push arrives already unpacked
             return False
         if frame.shards != self._systems.shards or not self._has_capacity(size_bytes):
             return False
@@ -242,7 +242,7 @@ class OffloadedMessages:
             return False
         message = OffloadedMessage(frame, source, system, self.apply, push)
         self._messages.append(message)
-        if message is not self._first_like(message):
+        if message is not self._first_in_queue(message):
             message.is_waiting = True
         elif message.begin_join(self._systems.shards):
             self._emit(message)
@@ -251,20 +251,20 @@ class OffloadedMessages:
             return False
         return True
 
-    def take_back(self, message: OffloadedMessage) -> list[wire.Frame]:
+    def finish_step(self, message: OffloadedMessage) -> list[wire.Frame]:
         """Handles a finished decode or join step. Returns the message's frame and the frames that waited for it.
 
         Returns an empty list if the message needs another step or must wait for an earlier message.
         """
         name = message.frame.system
         try:
-            is_read = message.is_read(self._systems.draft(name) if name in self._systems else message.system)
+            is_decoded = message.is_decoded(self._systems.draft(name) if name in self._systems else message.system)
         except ReplicaTableFull as error:
-            message.error, is_read = CodecError(f"message brings too many new replica ids: {error}"), True
-        if is_read and message is not self._first_like(message):
+            message.error, is_decoded = CodecError(f"message brings too many new replica ids: {error}"), True
+        if is_decoded and message is not self._first_in_queue(message):
             message.is_waiting = True
             return []
-        if not is_read or (message.error is None and message.begin_join(self._systems.shards)):
+        if not is_decoded or (message.error is None and message.begin_join(self._systems.shards)):
             self._emit(message)
             return []
         at = self._messages.index(message)
@@ -272,15 +272,15 @@ class OffloadedMessages:
         self._later = len(self._messages) - at
         return [message.frame, *message.held_back]
 
-    def _first_like(self, message: OffloadedMessage) -> OffloadedMessage:
+    def _first_in_queue(self, message: OffloadedMessage) -> OffloadedMessage:
         """Returns the oldest pending message in the same queue as `message`.
 
         Pushes and repairs queue per shard. The chunks of shard transfers queue per peer.
         """
-        line = self._line_of(message)
-        return next(each for each in self._messages if self._line_of(each) == line)
+        queue = self._queue_of(message)
+        return next(each for each in self._messages if self._queue_of(each) == queue)
 
-    def _line_of(self, message: OffloadedMessage) -> tuple[str, int]:
+    def _queue_of(self, message: OffloadedMessage) -> tuple[str, int]:
         if message.frame.kind is wire.Kind.STAGE:
             return message.source, -1
         return message.frame.system, shard_number(message.key, self._systems.shards)
@@ -288,12 +288,12 @@ class OffloadedMessages:
     def resume_waiting(self) -> None:
         """Resumes the messages that are now first in their queues.
 
-        Called after the frames of `take_back` are applied.
+        Called after the frames of `finish_step` are applied.
         """
         self.resumed = None
         self._later = 0
         for message in self._messages:
-            if message.is_waiting and message is self._first_like(message):
+            if message.is_waiting and message is self._first_in_queue(message):
                 message.is_waiting = False
                 self._emit(message)
 
@@ -315,7 +315,7 @@ class OffloadedMessages:
     def is_reading(self, shard: Shard | None) -> bool:
         """Returns True if a large message for this shard has arrived but is not applied yet."""
         return shard is not None and any(
-            self._line_of(message) == (shard.system, shard.number) for message in self._messages
+            self._queue_of(message) == (shard.system, shard.number) for message in self._messages
         )
 
     def hold_back(self, frame: wire.Frame, source: str, message: wire.Push | shard_wire.Stage) -> bool:

@@ -121,8 +121,8 @@ class OffloadedUpdate(OffloadedWork):
         if self.is_current:
             # The update is about to refer to this object, so refer back only to a copy of it. A reference cycle would
             # keep this memory until a full garbage collection.
-            update, self._update = self._update, self._update.leaving(self._update.beside)
-            update.worked_out = self
+            update, self._update = self._update, self._update.with_companions(self._update.companions)
+            update.precomputed = self
 
     @property
     def is_current(self) -> bool:
@@ -144,7 +144,7 @@ class OffloadedUpdate(OffloadedWork):
             (self.event is not None or self.is_idle)
             and (update.view, update.operation_id, update.ttl_ms)
             == (captured.view, captured.operation_id, captured.ttl_ms)
-            and (update.beside, update.answer) == (captured.beside, captured.answer)
+            and (update.companions, update.answer) == (captured.companions, captured.answer)
             and len(update.others) == len(captured.others)
             and all(theirs[1] is ours[1] for theirs, ours in zip(update.parts, captured.parts, strict=True))
             and self.is_current

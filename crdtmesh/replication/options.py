@@ -213,7 +213,7 @@ class ReplicationOptions:
     offload_bytes_min: int = 0
     read_only: bool = False
 
-    def is_long(self, size_bytes: int) -> bool:
+    def is_large(self, size_bytes: int) -> bool:
         """Returns True if an entry, update or message of this size is offloaded to a thread."""
         return 0 < self.offload_bytes_min <= size_bytes
 

@@ -53,12 +53,12 @@ class Receiver:
         self._transfer: Final = transfer
         self._quorum: Final = quorum
         self._offloaded_messages: Final = offloaded_messages
-        offloaded_messages.apply = self._take_back
+        offloaded_messages.apply = self._on_step_done
         self._incoming: Final[dict[str, Incoming]] = {}
         # Message handlers. Each receives the peer's name and the message. If the message concerns a system, the handler
         # also receives the system and the frame, and must register a new system with `Systems.keep`. TAKEOVER has no
         # handler because it occurs only in the log.
-        self._takers: Final[Mapping[Kind, Callable[..., None]]] = {
+        self._handlers: Final[Mapping[Kind, Callable[..., None]]] = {
             Kind.PUSH: exchange.on_push,
             Kind.DIGEST: exchange.on_digest,
             Kind.VECTORS: exchange.on_vectors,
@@ -90,7 +90,7 @@ class Receiver:
         """Handles a new link, and tells the peer that this node accepts compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
-            self._kernel.tell(peer, Kind.PUSH_RESET, b"")
+            self._kernel.send_body(peer, Kind.PUSH_RESET, b"")
 
     def peer_down(self, peer: str) -> None:
         """Drops the incomplete messages and the decompression state of a peer whose link is down."""
@@ -108,16 +108,16 @@ class Receiver:
         try:
             frame = incoming.receive(payload)
             if frame is None:
-                self._transfer.stagings.heard(source, self._kernel.now_ns)
+                self._transfer.stagings.on_fragment(source, self._kernel.now_ns)
             elif not self._offloaded_messages.offload_decoding(frame, source):
                 self._take(frame, source)
         except (UnknownReference, MalformedFragment, CrdtError, LimitExceeded) as error:
             self._reject(source, error)
 
-    def _take_back(self, message: OffloadedMessage) -> None:
+    def _on_step_done(self, message: OffloadedMessage) -> None:
         """Applies a large message that was decoded in a thread, and then the messages that waited for it."""
         try:
-            for frame in self._offloaded_messages.take_back(message):
+            for frame in self._offloaded_messages.finish_step(message):
                 self._offloaded_messages.resumed = message if frame is message.frame else None
                 try:
                     self._take(frame, message.source)
@@ -129,7 +129,7 @@ class Receiver:
     def _reject(self, source: str, error: Exception) -> None:
         if isinstance(error, UnknownReference):
             self._kernel.reject(source, "unknown_model", str(error))
-            self._kernel.tell(source, Kind.PUSH_RESET, b"")
+            self._kernel.send_body(source, Kind.PUSH_RESET, b"")
         elif isinstance(error, MalformedFragment):
             self._kernel.reject(source, "malformed_part", str(error))
         elif isinstance(error, CrdtError):
@@ -143,7 +143,7 @@ class Receiver:
             detail = f"{shards} shards expected, {frame.shards} found; set shards to the same value on all nodes"
             self._kernel.reject(source, "shard_count", detail)
             return
-        take, form = self._takers.get(frame.kind), FORMS.get(frame.kind)
+        take, form = self._handlers.get(frame.kind), FORMS.get(frame.kind)
         if take is None:
             raise CodecError(f"{frame.kind.name} is not a valid message between peers")
         if Kind.CONFIRM <= frame.kind <= Kind.INHERIT:

@@ -25,7 +25,7 @@ class Replay:
         self._event_writer: Final = event_writer
         # The chunks of each shard transfer, held until the TAKEOVER row that applies them.
         self._staged: Final[dict[tuple[str, int], list[shard_wire.Stage]]] = {}
-        self._takers: Final[Mapping[wire.Kind, Callable[[Any, System, int], None]]] = {
+        self._handlers: Final[Mapping[wire.Kind, Callable[[Any, System, int], None]]] = {
             wire.Kind.PUSH: self._push,
             wire.Kind.REPAIR: self._repair,
             wire.Kind.STAGE: self._stage,
@@ -44,7 +44,7 @@ class Replay:
                 raise CorruptRecord(
                     f"shards={self._systems.shards}, but the data has {frame.shards}; set shards={frame.shards}"
                 )
-            take = self._takers.get(frame.kind)
+            take = self._handlers.get(frame.kind)
             if take is None:
                 raise CodecError(f"{frame.kind.name} is not a valid message in the log")
             system = self._systems.make(frame.system)

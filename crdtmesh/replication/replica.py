@@ -106,9 +106,9 @@ class Replica:
         self._expiry: Final = Expiry(options, self._systems, wall_ms=wall_ms, now_ns=now_ns, changed=kernel.changed)
         self._event_writer: Final = EventWriter(kernel, self._expiry)
         self._updates: Final = Updates(kernel, self._event_writer, self._expiry)
-        self.begin_long: Final = self._updates.begin_long
+        self.begin_offloaded: Final = self._updates.begin_offloaded
         self.unmeasured: Final = self._updates.unmeasured
-        self.takes_long: Final = self._updates.takes_long
+        self.should_offload: Final = self._updates.should_offload
         self._repairer: Final = Repairer(kernel, rng)
         self._quorum: Final = Quorum(kernel, self._updates, rng)
         self.bootstrap: Final = self._quorum.bootstrap
@@ -128,9 +128,9 @@ class Replica:
             kernel, self._exchange, self._transfer, self._quorum, self._explainer, offloaded_messages
         )
         self._on_maintenance: Final = {**self._exchange.on_maintenance, **self._transfer.on_maintenance}
-        kernel.takers[OwnCopy] = self._quorum.own_copy
-        kernel.takers[RelayBatch] = self._event_writer.forward
-        kernel.takers[Poll] = self._polls.on_result
+        kernel.ticket_handlers[OwnCopy] = self._quorum.own_copy
+        kernel.ticket_handlers[RelayBatch] = self._event_writer.forward
+        kernel.ticket_handlers[Poll] = self._polls.on_result
         self._on_timer: Final[Mapping[Timer, Callable[[Any], None]]] = {
             Timer.LEVEL: self._quorum.on_due,
             Timer.TOKEN: self._tokens.expire,
@@ -139,7 +139,7 @@ class Replica:
             Timer.FORWARD: lambda _: kernel.due.add(FlushStep.EVENT_WRITER),
             Timer.PUSH: lambda _: None,  # waking the driver is enough: `take_outgoing` sends the pushes
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
-            Timer.AGE: lambda _: self.bootstrap.grow_older(),
+            Timer.AGE: lambda _: self.bootstrap.record_doubled_age(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
             **self._quorum.on_flush,
@@ -174,7 +174,7 @@ class Replica:
         if bound_ms and self._quorum.voters.everyone() <= {self._kernel.node}:
             self._quorum.promises.begin_above(bound_ms)
         self.recent.is_on = True
-        self._kernel.look_again()
+        self._kernel.recheck_voter_lists()
         self._expiry.loaded()
         self._removal.tick(self._kernel.wall_ms)
 
@@ -282,27 +282,27 @@ class Replica:
         if self._kernel.read_only_reason is None:
             self._kernel.keep(RequireFormat(FORMAT_FIRST))
 
-    def note_kept_calls(self) -> None:
+    def mark_outbox_calls(self) -> None:
         """Marks the store as containing outbox calls, so that older versions refuse it instead of dropping them."""
         if not self._has_outbox_calls:
             self._has_outbox_calls = True
             self._kernel.keep(StateRecord(CALLS_KEY, b""))
 
-    def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
+    def snapshot(self, key: EntryKey, *, is_linearizable: bool = False) -> Snapshot:
         """Opens a stable view of an entry for an actor's turn. A missing entry is created empty, without an event.
 
-        An expired entry is removed first. An expired linearizable register (`is_agreed`) stays until it is overwritten.
+        An expired entry is removed first. An expired linearizable register stays until it is overwritten.
 
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
         """
-        return self._updates.snapshot(key, is_agreed=is_agreed)
+        return self._updates.snapshot(key, is_linearizable=is_linearizable)
 
-    def is_long(self, view: EntryView) -> bool:
+    def is_large(self, view: EntryView) -> bool:
         """Returns True if an entry is so large that it should be read in a worker thread."""
-        return self.options.is_long(length_of(view))
+        return self.options.is_large(length_of(view))
 
-    def work_apart(self, work: OffloadedWork) -> None:
+    def offload(self, work: OffloadedWork) -> None:
         """Asks the driver to run an `OffloadedWork` in a thread and then pass it to `worked`."""
         self._kernel.emit(work)
 
@@ -312,11 +312,11 @@ class Replica:
 
     def explain(self, key: EntryKey) -> Explanation:
         """Returns a diagnostic description of an entry. Wait for `barrier` before revealing it."""
-        noted = self.noted(key)
-        noted.work()
-        return noted.found
+        captured = self.capture(key)
+        captured.work()
+        return captured.found
 
-    def noted(self, key: EntryKey) -> EntryCapture:
+    def capture(self, key: EntryKey) -> EntryCapture:
         """Captures a copy of an entry, from which a worker thread can compute the explanation."""
         return EntryCapture(self._systems, key)
 
@@ -581,12 +581,12 @@ class Replica:
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
         """Returns True if this replica knows of an update of the entry with this operation id."""
-        kept = self.read(operation_ids.beside(key))
+        kept = self.read(operation_ids.ids_key(key))
         return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
     def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
         """Returns the reply that is stored for an operation id, or NO_ANSWER."""
-        kept = self.read(operation_ids.beside(key))
+        kept = self.read(operation_ids.ids_key(key))
         return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
     def ids_until_ms(self, wall_ms: int) -> int:
@@ -692,7 +692,7 @@ class Replica:
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
         """Does the work that is due."""
         kernel = self._kernel
-        kernel.now_ns = kernel.turn_ns = now_ns
+        kernel.now_ns = kernel.tick_ns = now_ns
         kernel.wall_ms = wall_ms
         self._expiry.advance(wall_ms, now_ns)
         if wall_ms >= self._expiry.due_ms or wall_ms >= self._polls.due_ms:
@@ -727,7 +727,7 @@ class Replica:
                 if part in kernel.due:
                     kernel.due.remove(part)
                     flush()
-        payloads = kernel.outbox.take(kernel.turn_ns)
+        payloads = kernel.outbox.take(kernel.tick_ns)
         if not payloads and (due_ns := kernel.outbox.due_ns) is not None:
             kernel.timers.arm_by((Timer.PUSH, None), due_ns)
         if kernel.group is None:

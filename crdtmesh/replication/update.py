@@ -32,32 +32,32 @@ class Update:
         timeout_ms: limit for the whole call; 0 selects the node's default.
         wants_value: whether the reply includes the entry's new value, which costs O(state).
         view: the open snapshot of the turn that made the update. The operations are computed against it.
-        is_agreed: True for a linearizable register. Each write replaces both value and expiry, even if the entry has
-            expired.
+        is_linearizable: True for a linearizable register. Each write replaces both value and expiry, even if the entry
+            has expired.
         inside: the entries whose new value embeds its own expiry time.
-        beside: companion entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
+        companions: companion entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
         answer: the reply to store with the operation id.
         is_batch: True if the update changes several entries. Also True if it has a ttl or an operation id, except for
             turns and linearizable writes, which check for duplicates themselves.
-        worked_out: the `OffloadedUpdate` that precomputed this update in a thread, if any.
+        precomputed: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
     __slots__ = (
         "answer",
-        "beside",
+        "companions",
         "inside",
-        "is_agreed",
         "is_batch",
+        "is_linearizable",
         "key",
         "level",
         "operation_id",
         "operations",
         "others",
+        "precomputed",
         "timeout_ms",
         "ttl_ms",
         "view",
         "wants_value",
-        "worked_out",
     )
 
     def __init__(  # noqa: PLR0913 - one for each attribute
@@ -72,9 +72,9 @@ class Update:
         timeout_ms: int = 0,
         wants_value: bool = True,
         view: Snapshot | None = None,
-        is_agreed: bool = False,
+        is_linearizable: bool = False,
         inside: Collection[EntryKey] = (),
-        beside: Sequence[Part] = (),
+        companions: Sequence[Part] = (),
         answer: Answer = NO_ANSWER,
     ) -> None:
         self.key: Final = key
@@ -86,12 +86,12 @@ class Update:
         self.timeout_ms: Final = timeout_ms
         self.wants_value: Final = wants_value
         self.view: Final = view
-        self.is_agreed: Final = is_agreed
+        self.is_linearizable: Final = is_linearizable
         self.inside: Final = inside
-        self.beside: Final = beside
+        self.companions: Final = companions
         self.answer: Final = answer
-        self.worked_out: OffloadedWork | None = None
-        is_apart = view is None and not is_agreed
+        self.precomputed: OffloadedWork | None = None
+        is_apart = view is None and not is_linearizable
         self.is_batch: Final = True if others else is_apart and (operation_id != "" or ttl_ms is not None)
 
     @property
@@ -100,7 +100,7 @@ class Update:
         return [(self.key, self.operations), *self.others]
 
     @property
-    def only_looks(self) -> bool:
+    def is_read_only(self) -> bool:
         """Whether the update has no operations and changes nothing.
 
         It is used to read a linearizable register: a majority confirms the current value, which is written again if
@@ -108,7 +108,7 @@ class Update:
         """
         return not self.operations and not self.is_batch
 
-    def leaving(self, beside: Sequence[Part]) -> "Update":
+    def with_companions(self, companions: Sequence[Part]) -> "Update":
         """Returns a copy with different companion entries, and without the options that only concern the reply."""
         return Update(
             self.key,
@@ -117,14 +117,14 @@ class Update:
             operation_id=self.operation_id,
             ttl_ms=self.ttl_ms,
             view=self.view,
-            is_agreed=self.is_agreed,
+            is_linearizable=self.is_linearizable,
             inside=self.inside,
-            beside=beside,
+            companions=companions,
             answer=self.answer,
         )
 
-    def doing(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":
-        """Returns a copy with different entries and operations, and without `beside` and `answer`."""
+    def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":
+        """Returns a copy with different entries and operations, and without `companions` and `answer`."""
         (key, operations), *others = parts
         update = Update(
             key,
@@ -136,8 +136,8 @@ class Update:
             timeout_ms=self.timeout_ms,
             wants_value=self.wants_value,
             view=self.view,
-            is_agreed=self.is_agreed,
+            is_linearizable=self.is_linearizable,
             inside=inside,
         )
-        update.worked_out = self.worked_out
+        update.precomputed = self.precomputed
         return update

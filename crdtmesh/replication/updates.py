@@ -31,7 +31,7 @@ from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
 from crdtmesh.replication.state.entry_sizes import is_measured, length_of, require_room
 from crdtmesh.replication.state.events import EntryName, Event
-from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, cell_of, checked_ttl, writing
+from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, checked_ttl, expiry_key, writing
 from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
 from crdtmesh.replication.state.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.operation_sizes import size_of
@@ -101,19 +101,19 @@ class Updates:
         """Applies an update as one event; see `Replica.apply`."""
         key, operations, view = update.key, update.operations, update.view
         if (
-            (offloaded := update.worked_out) is not None
+            (offloaded := update.precomputed) is not None
             and isinstance(offloaded, OffloadedUpdate)
             and offloaded.fits(update)
         ):
             return self._join(offloaded, ticket=ticket, wall_ms=wall_ms)
-        if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
+        if len(update.companions) > COMPANIONS_PER_EVENT_MAX:
             return self._apply_in_parts(update, ticket=ticket, wall_ms=wall_ms)
         shard = self._systems.find_for(key)
         if view is not None and view.entry.key == key:
             entry: Entry | None = view.entry
         else:
             entry = shard.entries.find(key[1:]) if shard is not None else None
-        is_alone = not (update.others or update.operation_id or update.beside or update.inside)
+        is_alone = not (update.others or update.operation_id or update.companions or update.inside)
         if not is_alone or (entry is not None and entry.is_hidden):
             return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
         if (ttl_ms := self._ttl_of(key, update.ttl_ms)) is not None:
@@ -133,11 +133,11 @@ class Updates:
             done = shard.update(entry, operations, wall_ms)
         except Exception:
             if is_new:
-                self._take_back(shard, [entry])
+                self._drop_unused(shard, [entry])
             raise
         if done is None:
             if is_new:
-                self._take_back(shard, [entry])
+                self._drop_unused(shard, [entry])
             self._kernel.wait(ticket)
             return UpdateResult(None, (), entry)
         event, touched = done
@@ -162,19 +162,19 @@ class Updates:
             parts: list[_Part] = [(entry, update.operations), (expiry_entry, [write])]
             run, changes = self._apply(shard, parts, ticket, update.view, made)
         except Exception:
-            self._take_back(shard, made)
+            self._drop_unused(shard, made)
             raise
         return UpdateResult(run, _touched(changes, entry), entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update with too many companion entries for one event. The rest go into further events."""
         _require_size(update)
-        beside, most = update.beside, COMPANIONS_PER_EVENT_MAX
-        done = self.apply(update.leaving(beside[:most]), ticket=None, wall_ms=wall_ms)
+        companions, most = update.companions, COMPANIONS_PER_EVENT_MAX
+        done = self.apply(update.with_companions(companions[:most]), ticket=None, wall_ms=wall_ms)
         run = done.event
-        for first in range(most, len(beside), most):
-            (key, operations), *others = beside[first : first + most]
-            following = self.apply(Update(key, operations, beside=others), ticket=None, wall_ms=wall_ms).event
+        for first in range(most, len(companions), most):
+            (key, operations), *others = companions[first : first + most]
+            following = self.apply(Update(key, operations, companions=others), ticket=None, wall_ms=wall_ms).event
             if following is not None:
                 run = following if run is None else run._replace(last=following.last)
         self._kernel.wait(ticket)
@@ -195,7 +195,7 @@ class Updates:
             parts = self._parts(*prepared, made, update.view)
             run, changes = self._apply(shard, parts, ticket, update.view, made)
         except Exception:
-            self._take_back(shard, made)  # these entries were created only for the rejected update
+            self._drop_unused(shard, made)  # these entries were created only for the rejected update
             raise
         first, *further = [entry for entry, _ in parts[: 1 + len(update.others)]]
         return UpdateResult(run, _touched(changes, first), first, further)
@@ -206,17 +206,17 @@ class Updates:
         self._event_writer.changes.size_bytes = 0
         self._outgrown.clear()
 
-    def takes_long(self, parts: Iterable[Part]) -> bool:
+    def should_offload(self, parts: Iterable[Part]) -> bool:
         """Returns True if an update should be offloaded, because it is large or does heavy work on a large entry."""
         options = self._kernel.options
         if not options.offload_bytes_min:
             return False
         for key, operations in parts:
-            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_long(size_of(operations)):
+            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_large(size_of(operations)):
                 return True
             is_json = key.type_name == JSON_DOCUMENT.name
             entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
-            if entry is None or not options.is_long(length_of(entry)):
+            if entry is None or not options.is_large(length_of(entry)):
                 continue
             if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):
                 return True
@@ -233,18 +233,18 @@ class Updates:
             entry = None if shard is None else shard.entries.find(key[1:])
             if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
                 continue
-            if self._kernel.options.is_long(entry.size_bytes) and is_measured(entry, size_of(operations)):
+            if self._kernel.options.is_large(entry.size_bytes) and is_measured(entry, size_of(operations)):
                 found.append(OffloadedRow(entry, shard.table))
                 found[-1].begin()
         return found
 
-    def begin_long(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
-        """Creates the `OffloadedUpdate` for an update. It becomes `update.worked_out` after it has run in a thread.
+    def begin_offloaded(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
+        """Creates the `OffloadedUpdate` for an update. It becomes `update.precomputed` after it has run in a thread.
 
         Returns:
             None if the update is a duplicate, would be rejected, or needs more than one event.
         """
-        if len(update.beside) > COMPANIONS_PER_EVENT_MAX:
+        if len(update.companions) > COMPANIONS_PER_EVENT_MAX:
             return None
         if len(self._untouched) >= self._untouched_max:
             self._forget_untouched()
@@ -277,10 +277,10 @@ class Updates:
         run = self._publish(offloaded.shard, offloaded.event, changes, ticket, push=offloaded.push)
         return UpdateResult(run, _touched(changes, entry), entry, others)
 
-    def snapshot(self, key: EntryKey, *, is_agreed: bool) -> Snapshot:
+    def snapshot(self, key: EntryKey, *, is_linearizable: bool) -> Snapshot:
         """Opens the snapshot for a turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
-        if entry is not None and entry.is_hidden and not is_agreed:
+        if entry is not None and entry.is_hidden and not is_linearizable:
             self.remove_expired(key)
         return Snapshot(entry if entry is not None else self.make_for_turn(key))
 
@@ -298,17 +298,17 @@ class Updates:
         named = len(updates)
         if operation_id:
             operation_ids.check_operation_id(operation_id)
-            beside = operation_ids.beside(updates[0][0])
-            kept = self._systems.entry(beside)
+            ids_key = operation_ids.ids_key(updates[0][0])
+            kept = self._systems.entry(ids_key)
             now_ms, until_ms = self.ids_now_ms(wall_ms), self.ids_until_ms(wall_ms)
             if update.is_batch and operation_ids.is_repeated(kept, operation_id, wall_ms=now_ms):
                 return None
-            note = operation_ids.noting(kept, operation_id, answer=update.answer, wall_ms=now_ms, until_ms=until_ms)
-            updates = [*updates, (beside, note)]
-        updates += update.beside
+            note = operation_ids.adding(kept, operation_id, answer=update.answer, wall_ms=now_ms, until_ms=until_ms)
+            updates = [*updates, (ids_key, note)]
+        updates += update.companions
         keys = [key for key, _ in updates]
         require_batch(keys[:named], shards=self._systems.shards)
-        if update.is_batch or update.beside:
+        if update.is_batch or update.companions:
             _require_size(update)
         self._is_system_new = keys[0].system not in self._systems
         shard = self._systems.find_for(keys[0]) or self._systems.make(keys[0].system).shard_of(keys[0].key)
@@ -316,11 +316,11 @@ class Updates:
         found = [shard.entries.find(key[1:]) for key in keys]
         for index, (key, known) in enumerate(zip(keys, found, strict=True)):
             has_expired = known is not None and known.is_hidden
-            if has_expired and not update.is_agreed:
+            if has_expired and not update.is_linearizable:
                 self.remove_expired(key)
             if index < named:
                 ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(key, update.ttl_ms)
-                if ttl_ms is None and has_expired and update.is_agreed:
+                if ttl_ms is None and has_expired and update.is_linearizable:
                     ttl_ms = NO_EXPIRY_MS
                 ttls += [] if ttl_ms is None else [(key, ttl_ms)]
         return shard, updates, found, ttls
@@ -359,7 +359,7 @@ class Updates:
             self._apply(shard, [(entry, [Operation("clear")]) for entry in some], None, None)
         found = (
             (shard.entries.find(key[1:]), removal),
-            (shard.entries.find(cell_of(key)[1:]), Operation("clear")),
+            (shard.entries.find(expiry_key(key)[1:]), Operation("clear")),
         )
         self._apply(shard, [(entry, [operation]) for entry, operation in found if entry is not None], None, None)
         return True
@@ -403,8 +403,8 @@ class Updates:
             if shard is None:
                 continue
             if entry.open_snapshot is None:
-                shard.entries.take_back(entry)
-                self._systems.take_back(shard.system)
+                shard.entries.drop_unused(entry)
+                self._systems.drop_unused(shard.system)
             else:
                 kept.append(entry)
         self._untouched = kept
@@ -422,13 +422,13 @@ class Updates:
         found = self._systems.entry(key)
         if found is None:
             shard, found = self.make(key)
-            self._take_back(shard, [found])
+            self._drop_unused(shard, [found])
         elif found.is_hidden:
             self.remove_expired(key)
         return found
 
     def _expiry_write(self, shard: Shard, key: EntryKey, ttl_ms: int, made: list[Entry]) -> tuple[Entry, Operation]:
-        name = cell_of(key)
+        name = expiry_key(key)
         expiry_entry = shard.entries.find(name[1:])
         if expiry_entry is None:
             expiry_entry = self.make(name)[1]
@@ -472,7 +472,7 @@ class Updates:
         done = shard.update_all(parts, self._kernel.wall_ms, view=view)
         if made or self._is_system_new:
             changed = () if done is None else [part.name for part in done[0].parts]
-            self._take_back(shard, [entry for entry in made if entry.name not in changed])
+            self._drop_unused(shard, [entry for entry in made if entry.name not in changed])
         if done is None:
             self._kernel.wait(ticket)
             return None, []
@@ -489,24 +489,24 @@ class Updates:
         for entry, touched in changes:
             self._kernel.events.append(Changed(entry.key, touched, True, entry.version))
         for entry, _ in changes:
-            self._expiry.noted(entry)
+            self._expiry.on_changed(entry)
         self._report_outgrown()
         return self._run(shard, event)
 
     def _report_outgrown(self) -> None:
         for entry in self._outgrown:
-            entry.is_large = True
+            entry.is_over_soft_limit = True
             self._kernel.alarm(
                 "entry_large", f"entry {key_text(entry.key.key)} has {entry.size_bytes} bytes; split it over keys"
             )
         self._outgrown.clear()
 
-    def _take_back(self, shard: Shard, made: Sequence[Entry]) -> None:
+    def _drop_unused(self, shard: Shard, made: Sequence[Entry]) -> None:
         """Drops new entries to which nothing was applied, and their system if this update created it."""
         for entry in reversed(made):
-            shard.entries.take_back(entry)
+            shard.entries.drop_unused(entry)
         if self._is_system_new:
-            self._systems.take_back(shard.system)
+            self._systems.drop_unused(shard.system)
 
     def _run(self, shard: Shard, event: Event) -> EventRun:
         return EventRun(self._systems.clock.replica_id, event.first & N_MAX, event.last & N_MAX, shard.number)
@@ -527,7 +527,10 @@ class Updates:
                 size = size_of([each for each in operations if not shrinks(type_name, each)])
             is_replaced = len(operations) == 1 and replaces(type_name, operations[0])
         most = self._systems.document_bytes_max
-        if require_room(entry, shard.table, size, replaces=is_replaced, document_bytes_max=most) and not entry.is_large:
+        if (
+            require_room(entry, shard.table, size, replaces=is_replaced, document_bytes_max=most)
+            and not entry.is_over_soft_limit
+        ):
             self._outgrown.append(entry)
 
 
@@ -545,7 +548,7 @@ def _require_size(update: Update) -> None:
         LimitExceeded: the update is larger than the limit for one entry.
     """
     size = size_of(update.operations)
-    for _, operations in (*update.others, *update.beside):
+    for _, operations in (*update.others, *update.companions):
         size += size_of(operations)
     if size > ENTRY_BYTES_MAX:
         raise LimitExceeded(f"an update of at most {ENTRY_BYTES_MAX} bytes expected, {size} found; split it")

@@ -157,7 +157,7 @@ class BareNode:
         watch = watches.open(Selection(system=SEAT.system, key=SEAT.key), interval_ns=0, now_ns=self._mesh.now_ns)
         for ticket in watches.tick(now_ns=self._mesh.now_ns):
             watches.committed(ticket)
-        seen = [event.new for batch in watch.queue for event in batch.told().events]
+        seen = [event.new for batch in watch.queue for event in batch.resolved().events]
         explained = self.replica.explain(SEAT)
         return [*seen, explained.value] if self.replica.read(SEAT) is not None else seen
 

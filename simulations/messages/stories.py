@@ -16,7 +16,7 @@ from simulations.world.partitions import around
 @contextlib.contextmanager
 def _losing_repairs(node: SimulatedNode) -> Iterator[None]:
     """Makes a node discard the repairs that it receives, while pushes and the voters' messages still arrive."""
-    handlers: Any = node.replica._receiver._takers  # private: the kind of a message is known only after decompression
+    handlers: Any = node.replica._receiver._handlers  # private: the kind of a message is known only after decompression
     original, handlers[Kind.REPAIR] = handlers[Kind.REPAIR], lambda *_: None
     yield
     handlers[Kind.REPAIR] = original

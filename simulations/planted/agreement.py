@@ -140,7 +140,7 @@ def leave_nothing_of_what_was_removed(patch: Patch) -> None:
             return original(replica, activation, *arguments, **rest)
         assert activation.key is not None
         nothing, wall_ms = [Operation("clear")], rest["wall_ms"]
-        result = replica.apply(Update(activation.key, nothing, is_agreed=True), wall_ms=wall_ms)
+        result = replica.apply(Update(activation.key, nothing, is_linearizable=True), wall_ms=wall_ms)
         activation.account_own(result.entry.version)
         return result.event
 

@@ -156,7 +156,7 @@ def reuse_replica_id_after_lost_state(patch: Patch) -> None:
     patch.setattr(SimulatedNode, "_new_replica_id", new_replica_id)
     # Production has two guards of its own; a bug like this one would have got past both.
     patch.setattr(Kernel, "check_own_dots", lambda self, shard, context, source: None)
-    patch.setattr(Shard, "is_above", lambda self, context: False)
+    patch.setattr(Shard, "has_unissued_dots", lambda self, context: False)
 
 
 def compute_turn_on_current_state(patch: Patch) -> None:
@@ -264,8 +264,8 @@ def expire_by_the_first_word(patch: Patch) -> None:
         original(self, cell)
         self._due = {key: min(due, before.get(key, due)) for key, due in self._due.items()}
 
-    original = Expiry.noted
-    patch.setattr(Expiry, "noted", noted)
+    original = Expiry.on_changed
+    patch.setattr(Expiry, "on_changed", noted)
 
 
 def forget_to_log_what_may_wait(patch: Patch) -> None:

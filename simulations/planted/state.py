@@ -104,7 +104,7 @@ def make_an_event_of_each_key(patch: Patch) -> None:
     def apply_all(self: Updates, update: Update, **rest: Any) -> UpdateResult:
         if not update.others:
             return original(self, update, **rest)
-        first, *others = [original(self, update.doing([part], update.inside), **rest) for part in update.parts]
+        first, *others = [original(self, update.with_parts([part], update.inside), **rest) for part in update.parts]
         event = others[-1].event if others else first.event
         return UpdateResult(event, (), first.entry, [result.entry for result in others])
 
@@ -152,7 +152,7 @@ def forget_expiries_at_a_start(patch: Patch) -> None:
 
 def remove_what_is_not_whole(patch: Patch) -> None:
     """A node removes an expired entry only if it has all updates that the expiry covers."""
-    patch.setattr(Expiry, "is_whole", lambda self, key: True)
+    patch.setattr(Expiry, "has_all_expiry_events", lambda self, key: True)
 
 
 # --- watches

@@ -77,7 +77,7 @@ class LabelledCalls(PendingCalls):
         """Labels an update with its call and forwards it."""
         call = SERVED.get()
         assert call is not None
-        return await super().update(update.doing([(update.key, label(call, update.operations)), *update.others]))
+        return await super().update(update.with_parts([(update.key, label(call, update.operations)), *update.others]))
 
 
 class Edge:

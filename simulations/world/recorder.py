@@ -58,9 +58,9 @@ class RecordedReplica(Replica):
 
     recorder: Recorder | None = None
 
-    def snapshot(self, key: EntryKey, *, is_agreed: bool = False) -> Snapshot:
+    def snapshot(self, key: EntryKey, *, is_linearizable: bool = False) -> Snapshot:
         """Opens a snapshot and notes what it shows."""
-        snapshot = super().snapshot(key, is_agreed=is_agreed)
+        snapshot = super().snapshot(key, is_linearizable=is_linearizable)
         self._seen_by_view()[key] = seen_by(self, key)
         return snapshot
 

@@ -159,7 +159,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         named = [(request.key, request.mutations), *((other.key, other.mutations) for other in request.others)]
         updates = [await self._entry_update(name, did, is_large=is_much) for name, did in named]
         (key, operations), *others = updates
-        takes_long = is_much or self._engine.replica.takes_long(updates)
+        takes_long = is_much or self._engine.replica.should_offload(updates)
         # The new value of a large entry is read afterwards, so that the update itself does not block the loop.
         is_read_apart = takes_long or is_large(self._engine.replica.read(key))
         update = Update(
@@ -219,7 +219,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         if removal is not None:
             timeout_ms = timeout_ms_of(context)
             update = Update(key, (removal,), level=level, ttl_ms=NO_EXPIRY_MS, timeout_ms=timeout_ms, wants_value=False)
-            if self._engine.replica.takes_long(update.parts):
+            if self._engine.replica.should_offload(update.parts):
                 await self._engine.requests.precompute(update)
             reply = await self._pending.update(update)
             if isinstance(reply, CallFailure):

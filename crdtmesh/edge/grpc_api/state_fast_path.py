@@ -260,7 +260,7 @@ class StateFastPath:
         return self._apply(method, number, update, lambda *reply: swapped(request, *reply).SerializeToString())
 
     def _apply(self, method: str, number: int, update: Update, finish: Finish) -> bool:
-        if self._replica.takes_long([(update.key, update.operations)]) or not self._access.lets(method):
+        if self._replica.should_offload([(update.key, update.operations)]) or not self._access.lets(method):
             return False
         self._waiting[number] = finish
         self._engine.woken().update(self._caller, number, update)

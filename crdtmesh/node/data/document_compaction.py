@@ -68,7 +68,7 @@ class DocumentCompaction:
         entry = replica.read(key)
         if self._is_closed or not self._is_owner(key) or entry is None:
             self._waiting.discard(key)
-        elif replica.is_long(entry):
+        elif replica.is_large(entry):
             working = asyncio.create_task(self._rewrite_large(key))
             self._working.add(working)
             working.add_done_callback(self._working.discard)

@@ -158,7 +158,7 @@ class Removals:
                 return ballot, ""
             tags: dict[str, PlainValue] = {STAMPS_TAG: ballot.encode() + _FIRST_WRITE}
             value: PlainValue = [_REMOVAL_URL, voters.registrations[target] + target.encode(), tags]
-            removal = Update(REMOVAL_KEY, [Operation("set", (value,))], is_agreed=True)
+            removal = Update(REMOVAL_KEY, [Operation("set", (value,))], is_linearizable=True)
             written = engine.replica.apply(removal, wall_ms=self._wall_ms())
             assert written.event is not None
             await engine.requests.acknowledged(REMOVAL_KEY, written.event, ballot, timeout_ns=REQUEST_TIMEOUT_NS)

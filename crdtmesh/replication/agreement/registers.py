@@ -95,7 +95,7 @@ def by_rank(store: RegisterStore) -> list[Cell]:
     return sorted(store.values(), key=lambda cell: (_stamp(decoded(cell)), cell), reverse=True)
 
 
-def unheard(store: RegisterStore) -> Cell | None:
+def write_without_ballot(store: RegisterStore) -> Cell | None:
     """Returns the latest write without a ballot that is concurrent with a linearizable value, or None.
 
     The writing node did not know yet that the register is linearizable, so the write must be proposed again under a

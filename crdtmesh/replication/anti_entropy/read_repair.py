@@ -8,7 +8,7 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.expiry import cell_of
+from crdtmesh.replication.state.expiry import expiry_key
 from crdtmesh.replication.state.shard import Shard
 
 # Session number of a REPAIR that is sent for a quorum read or write. Unlike a repair by anti-entropy, it is no sign of
@@ -54,7 +54,7 @@ def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> Cau
     return events
 
 
-def asked_for(shard: Shard, name: tuple[str, str], missing: CausalContext) -> list[int]:
+def requested_entries(shard: Shard, name: tuple[str, str], missing: CausalContext) -> list[int]:
     """Returns the numbers of the entries that a read requests: one entry and its expiry entry, or a prefix range.
 
     Args:
@@ -62,7 +62,7 @@ def asked_for(shard: Shard, name: tuple[str, str], missing: CausalContext) -> li
         missing: for a prefix, only entries that own one of these dots are returned.
     """
     if name[1]:
-        found = (shard.entries.find(each) for each in (name, cell_of(EntryKey(shard.system, *name))[1:]))
+        found = (shard.entries.find(each) for each in (name, expiry_key(EntryKey(shard.system, *name))[1:]))
         return [entry.number for entry in found if entry is not None]
     entries = shard.entries
     return [

@@ -149,7 +149,7 @@ class Repairer:
         is_due = quiet_rounds % _SKIPPED_ROUNDS_MAX == 0 or quiet_rounds.bit_count() == 1
         return self._rng.choice(peers) if is_due else None
 
-    def troubled(self) -> None:
+    def reset_backoff(self) -> None:
         """Returns to one anti-entropy round per interval, because events may be missing here or at a peer."""
         self._rounds = 0
 
@@ -158,12 +158,12 @@ class Repairer:
 
         Called when the peer's link is new or has dropped pushes.
         """
-        self.troubled()
+        self.reset_backoff()
         self._in_full[peer] = self._kernel.now_ns
 
     def forget(self, peer: str) -> None:
         """Drops the sessions and cached state of a peer whose link is down."""
-        self.troubled()
+        self.reset_backoff()
         self._streams.pop(peer, None)
         self._in_full.pop(peer, None)
         self._grace.forget(peer)
@@ -177,7 +177,7 @@ class Repairer:
         for name, (shard, peer, events, _) in due.items():
             del self._missing[name]
             if not events.issubset(shard.applied):
-                self._kernel.tell(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
+                self._kernel.send_body(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
         if self._missing:
             self._kernel.maintenance.arm(
                 MaintenanceTask.LACK, min(missing.due_ns for missing in self._missing.values())
@@ -221,7 +221,7 @@ class Repairer:
             (name, self._digest(systems, name)._replace(mark=self._received.mark(peer, name)))
             for name in systems.names_for_digest(self._digests_sent)
         ]
-        self._kernel.tell(peer, wire.Kind.DIGEST, encode_digests(digests))
+        self._kernel.send_body(peer, wire.Kind.DIGEST, encode_digests(digests))
 
     def differing(self, digests: Mapping[str, Digest], systems: Systems) -> dict[str, list[int]]:
         """Returns, for each system, the shards whose applied sets differ.
@@ -328,7 +328,7 @@ class Repairer:
                 continue  # this shard is already being repaired
             session = self._session_for(shard, theirs, in_full=in_full, is_back=is_back, now_ns=now_ns)
             if not session.has_nothing:
-                self.troubled()
+                self.reset_backoff()
                 stream.sessions[name] = session
                 stream.progress_ns = now_ns
         if not stream.sessions:
@@ -411,7 +411,7 @@ class Repairer:
         session, body = stream.end(encoded)
         if session.is_overfull:
             self.overfull.append(session)
-        self._kernel.tell(peer, wire.Kind.REPAIR, body, session.shard.system)
+        self._kernel.send_body(peer, wire.Kind.REPAIR, body, session.shard.system)
 
     def _digest(self, systems: Systems, name: str) -> Digest:
         digests = [_EMPTY_DIGEST] * self._options.shards

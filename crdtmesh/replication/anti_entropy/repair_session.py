@@ -131,9 +131,9 @@ class RepairSession:
         self._refresh()
         numbers, spans = self._select_entries()
         while True:
-            is_long = self._has_large_entry(numbers)
-            repair = self._draft(numbers, spans, clock, asks=may_wait or bool(self._queue), is_copied=is_long)
-            body = None if is_long else encode_lacking(repair, self.theirs)
+            is_large = self._has_large_entry(numbers)
+            repair = self._draft(numbers, spans, clock, asks=may_wait or bool(self._queue), is_copied=is_large)
+            body = None if is_large else encode_lacking(repair, self.theirs)
             if body is None or len(body) < PAYLOAD_BYTES_MAX - messages.HEADER_BYTES_MAX or len(numbers) == 1 or spans:
                 break
             kept = max(1, int(0.9 * len(numbers) * PAYLOAD_BYTES_MAX / len(body)))
@@ -240,8 +240,8 @@ class RepairSession:
         Above `_MEASURED_ABOVE_BYTES`, the size is scaled by the share of dots that the peer lacks. From
         `OFFLOAD_BYTES_MIN` on, counting dots is slow, so the full size is used unless `is_exact` is set.
         """
-        is_long = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
-        if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_long or not self.theirs:
+        is_large = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
+        if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_large or not self.theirs:
             return entry.size_bytes
         dots = list(entry.data_type.dots(entry.store))
         return entry.size_bytes * sum(dot not in self.theirs for dot in dots) // max(1, len(dots))
@@ -256,7 +256,7 @@ class RepairSession:
             chunk=self._next_chunk,
             clock=clock,
             base=self._base,
-            entries=tuple([self._whole(number, is_copied=is_copied) for number in numbers]),
+            entries=tuple([self._entry_state(number, is_copied=is_copied) for number in numbers]),
             spans=tuple(spans),
             applied=applied.copy() if applied is not None and is_copied else applied,
             wants_ack=asks,
@@ -265,7 +265,7 @@ class RepairSession:
     def _has_large_entry(self, numbers: Sequence[int]) -> bool:
         """Returns True if one of these entries is large, so that the chunk must be encoded in a thread."""
         options = self._options
-        return options is not None and any(options.is_long(self._length(number)) for number in numbers)
+        return options is not None and any(options.is_large(self._length(number)) for number in numbers)
 
     def _length(self, number: int) -> int:
         row = self.shard.entries.packed(number)
@@ -278,7 +278,7 @@ class RepairSession:
         assert entry is not None
         return entry
 
-    def _whole(self, number: int, *, is_copied: bool) -> EntryState:
+    def _entry_state(self, number: int, *, is_copied: bool) -> EntryState:
         """Returns an entry's complete store, or its row if it is packed, with the entry's dots that the peer lacks."""
         row = self.shard.entries.packed(number)
         if row is not None:

@@ -50,14 +50,14 @@ class PeerExplainer:
         self._number += 1
         self._asked[self._number] = _Asked(ticket, peer, key)
         kernel.timers.arm((Timer.EXPLANATION, self._number), now_ns + timeout_ns)
-        kernel.tell(peer, wire.Kind.EXPLAIN, encode_request(Request(self._number, key)), key.system)
+        kernel.send_body(peer, wire.Kind.EXPLAIN, encode_request(Request(self._number, key)), key.system)
 
     def on_request(self, source: str, request: Request, system: System, _: wire.Frame) -> None:
         """Handles an EXPLAIN by sending the explanation of the local entry."""
         if self.is_silent:
             return
         capture = EntryCapture(self._kernel.systems, request.key._replace(system=system.name))
-        if self._kernel.options.is_long(capture.length):
+        if self._kernel.options.is_large(capture.length):
             encode = partial(_encoded, request.number, capture)
             self._kernel.emit(DeferredMessage(encode, partial(self._respond, source, system.name)))
         else:
@@ -65,7 +65,7 @@ class PeerExplainer:
 
     def _respond(self, peer: str, system: str, body: bytes | None) -> None:
         if body is not None:
-            self._kernel.tell(peer, wire.Kind.EXPLAINED, body, system)
+            self._kernel.send_body(peer, wire.Kind.EXPLAINED, body, system)
 
     def on_response(self, source: str, response: Response, system: System, _: wire.Frame) -> None:
         """Handles an EXPLAINED. Ignores it unless it matches a pending request."""

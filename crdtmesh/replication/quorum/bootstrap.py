@@ -79,7 +79,7 @@ class Bootstrap:
     def status(self) -> BootstrapStatus:
         """Returns this node's bootstrap status. Complexity: O(1) while the voter list is unchanged."""
         voters = self._voters.of(MESH_SYSTEM)
-        if not voters or self._recovery.is_no_majority:
+        if not voters or self._recovery.is_new_without_majority:
             return NEW
         record = self._read_record()
         # A list with one name proves a single-node mesh only if the bootstrap record names the same node. Otherwise the
@@ -109,12 +109,12 @@ class Bootstrap:
         self.loaded()
 
     def loaded(self) -> None:
-        """Arms the timer that records the mesh's growing age (`grow_older`), if this node is the only voter."""
+        """Arms the timer that records the mesh's growing age (`record_doubled_age`), if this node is the only voter."""
         record = self._read_record()
         if record.first_voter and record.step < LONG_STEP and self.is_sole_voter:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
-    def grow_older(self) -> None:
+    def record_doubled_age(self) -> None:
         """Records that this node's time as the sole voter has doubled. Does nothing if the disk has failed."""
         record = self._read_record()
         if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
@@ -137,7 +137,7 @@ class Bootstrap:
             )
             if is_mine and record.step < SEVERAL and self._recovery.is_reconciled:
                 self._write_record(SEVERAL, record.disk_tag)
-        elif not record.first_voter and self.is_sole_voter and not self._recovery.is_no_majority:
+        elif not record.first_voter and self.is_sole_voter and not self._recovery.is_new_without_majority:
             self._write_record(LONG_STEP)
 
     # --- yielding
@@ -199,7 +199,7 @@ class Bootstrap:
                 is_there = until_ms != GONE_MS and not entry.is_hidden
                 write = Operation("set", ([url, data, left],)) if is_there else Operation("clear")
                 inside = (key,) if until_ms and is_there else ()
-                self._write(Update(key, [write], is_agreed=True, inside=inside), entry)
+                self._write(Update(key, [write], is_linearizable=True, inside=inside), entry)
                 return is_there
         return False
 

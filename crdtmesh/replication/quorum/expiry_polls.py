@@ -153,8 +153,8 @@ class Polls:
         held.is_polled = False
         # The read succeeds with any N responses, where N is the number of voters at its start. If a voter has joined
         # since, its response may have stood in for that of an unreachable voter, so the poll does not count.
-        is_whole = error is None and self._quorum.voters.of(poll.system) <= poll.voters
-        if is_whole:
+        has_reached_all = error is None and self._quorum.voters.of(poll.system) <= poll.voters
+        if has_reached_all:
             held.confirmed_ms = self._voters_ms(poll.system, poll.began_ms, by_all=True)
             self._release(held, [key for key, since_ms in held.entries.items() if since_ms <= held.confirmed_ms])
             if not held.entries:
@@ -163,7 +163,7 @@ class Polls:
             for key, since_ms in held.entries.items():
                 if most_ms < since_ms <= poll.began_ms:
                     self._expiry.unhide(key)
-        if not is_whole or any(since_ms <= poll.began_ms for since_ms in held.entries.values()):
+        if not has_reached_all or any(since_ms <= poll.began_ms for since_ms in held.entries.values()):
             self._wait(held, poll.began_ms)
         self._want_tick(held)
 

@@ -63,7 +63,7 @@ class ExpiryRemoval:
             expiry.enqueue(key, removal_ms)
         elif not self._polls.allow(key, shard_number(key.key, self._shards), expires_ms + GRACE_MS, wall_ms=wall_ms):
             return  # `Polls` holds the entry and queues it again later
-        elif expiry.is_whole(key) and self._updates.remove_expired(key):
+        elif expiry.has_all_expiry_events(key) and self._updates.remove_expired(key):
             self.count += 1
         else:
             expiry.enqueue(key, wall_ms + TAKEOVER_MS)

@@ -224,8 +224,8 @@ class Lease:
         if voters != self.voters:
             self.voters, self._renew_ns = voters, 0
             self._answered = {peer: at_ns for peer, at_ns in self._answered.items() if peer in voters}
-        is_whole = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))
-        self.whole_ns = min(self.whole_ns, self._kernel.now_ns) if is_whole else NEVER_NS
+        is_linked_to_all = not voters.difference(self._kernel.outbox.peers, (self._kernel.node,))
+        self.whole_ns = min(self.whole_ns, self._kernel.now_ns) if is_linked_to_all else NEVER_NS
         self.clock.follow(voters, is_voter=self._kernel.node in voters, now_ns=self._kernel.now_ns)
 
     def _notice_expiry(self) -> None:
@@ -272,7 +272,7 @@ class Lease:
         table = ReplicaTable()
         body = body_of(table, quorum_wire.READ.write, quorum_wire.Read(0, number, _EMPTY_RANGE, CausalContext(table)))
         for peer in peers:
-            self._kernel.tell(peer, wire.Kind.READ, body, _SYSTEM)
+            self._kernel.send_body(peer, wire.Kind.READ, body, _SYSTEM)
 
     # --- catching up
 
@@ -303,7 +303,7 @@ class Lease:
 
     def _ask_for_marks(self, peer: str, round_number: int) -> None:
         number = quorum_wire.plain_request_number(self._first_number + round_number)
-        self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, number))
+        self._kernel.send_body(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, number))
 
     def _targets(self, peer: str, number: int) -> CatchUpTargets | None:
         pull = self._pulls.get(peer)

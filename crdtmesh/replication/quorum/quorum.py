@@ -13,7 +13,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
+from crdtmesh.replication.anti_entropy.read_repair import events_of, requested_entries
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM, Level
 from crdtmesh.replication.log.checkpoint import PeersRow
@@ -106,7 +106,7 @@ class Quorum:
         if run is None:
             # The update changed nothing, so it has no event of its own. Its result depends on the state that it saw, so
             # the voters must confirm all events of its entries.
-            numbers = [number for key in keys for number in asked_for(shard, key[1:], shard.applied)]
+            numbers = [number for key in keys for number in requested_entries(shard, key[1:], shard.applied)]
             events = events_of(shard, shard.applied, numbers)
             # The index no longer says which entries the trimmed events touched, so include all of them. This rarely
             # delays the write, because normally every voter has them.

@@ -109,10 +109,10 @@ class Recovery:
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
-        self._has_met_whole = False
+        self._has_met_complete_peer = False
         # If this node caught up by fetching the events of all voters, because none counted toward quorum: the
         # configuration id of the voter list at that time. Otherwise 0.
-        self._whole = 0
+        self._complete_under_id = 0
         # The catch-up requests (TELL) that this node has deferred, by peer. A request waits until both nodes have the
         # same voter list and this node is able to respond.
         self._waiting: dict[str, int] = {}
@@ -149,9 +149,9 @@ class Recovery:
         return self._has_history or self._has_met or bool(self._reached or self._uncounted)
 
     @property
-    def is_no_majority(self) -> bool:
+    def is_new_without_majority(self) -> bool:
         """Whether this node has never counted toward quorum, and `expected_nodes` forbids a majority of one."""
-        return self._is_new and self._floor > 1
+        return self._is_new and self._smallest_majority > 1
 
     @property
     def lost(self) -> frozenset[str]:
@@ -174,11 +174,11 @@ class Recovery:
         have not responded are included if one of them is linked, if another peer is known to belong to such a mesh, or
         if they could form a majority.
         """
-        if not self._is_new or self._floor == 1:
+        if not self._is_new or self._smallest_majority == 1:
             return frozenset()
         silent = self.unlisted.difference(self._unknown_voters.responded)
         found = self._unknown_voters.voters() | silent.intersection(self._kernel.outbox.peers)
-        if found or len(silent | self._others() - self._new) >= self._floor:
+        if found or len(silent | self._others() - self._new) >= self._smallest_majority:
             found |= silent
         return found - self._voters.non_voters()
 
@@ -194,7 +194,7 @@ class Recovery:
     def reset(self) -> None:
         """Resets recovery to the state of a new node, after this node has dissolved its mesh to join another."""
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
-        self._times_registered = self.handoff_id = self._whole = 0
+        self._times_registered = self.handoff_id = self._complete_under_id = 0
         self.unlisted = frozenset()
         self._waiting.clear()
         self._unknown_voters.forget()
@@ -212,7 +212,7 @@ class Recovery:
         return not self._others() and not self._kernel.outbox.peers
 
     @property
-    def _floor(self) -> int:
+    def _smallest_majority(self) -> int:
         """The smallest possible majority, given `expected_nodes`. If it is 1, a node can form a mesh alone."""
         return needed_of(MAJORITY, frozenset({self._kernel.node}), self._kernel)
 
@@ -231,14 +231,14 @@ class Recovery:
             return False
         others = self._others()
         if not others:
-            return not self._is_new or self._floor == 1
+            return not self._is_new or self._smallest_majority == 1
         if not self._is_catching_up:
             return bool(self._reached)
         older, reached = others - self._new, self._reached & others
         length = len(older) + 1
         if reached and len(reached) >= length - length // 2:
             return True
-        return (self._is_first(older) or self._is_whole(others)) and (bool(reached) or not self.awaited)
+        return (self._is_first(older) or self._has_events_of_all(others)) and (bool(reached) or not self.awaited)
 
     def _is_first(self, older: frozenset[str]) -> bool:
         """Returns whether the mesh is new, which means that no node has ever counted toward quorum.
@@ -249,18 +249,18 @@ class Recovery:
         """
         if not older or not self._is_new or self._reached:
             return not older
-        return len(older) < self._floor and all(map(self._unknown_voters.was_new, older))
+        return len(older) < self._smallest_majority and all(map(self._unknown_voters.was_new, older))
 
-    def _is_whole(self, others: frozenset[str]) -> bool:
+    def _has_events_of_all(self, others: frozenset[str]) -> bool:
         """Returns whether this node has the events of all voters, in a mesh where no voter counted toward quorum.
 
         The events may have come from each voter, or from one peer that has already collected them all.
         """
-        return self._has_met_whole or (bool(self._uncounted) and others <= self._uncounted | self._new)
+        return self._has_met_complete_peer or (bool(self._uncounted) and others <= self._uncounted | self._new)
 
     def _settle(self) -> None:
-        if self._is_whole(self._others()):
-            self._whole = self._registrations.configuration_id
+        if self._has_events_of_all(self._others()):
+            self._complete_under_id = self._registrations.configuration_id
         self._is_reconciled = self._has_history = True
         self._is_new = False
         self._was_alone = not self._others()
@@ -318,7 +318,7 @@ class Recovery:
         )
         for peers in (self._targets, self._reached, self._uncounted, self._new):
             peers.clear()
-        self._has_met_whole = False
+        self._has_met_complete_peer = False
         for peer in self._kernel.outbox.peers:
             self._ask(peer)
 
@@ -326,7 +326,9 @@ class Recovery:
         if not self._is_reconciled and peer not in self._reached:
             self._targets.setdefault(peer, CatchUpTargets())
             self._kernel.due.add(FlushStep.RECOVERY)
-            self._kernel.tell(peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number))
+            self._kernel.send_body(
+                peer, wire.Kind.TELL, body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number)
+            )
 
     def peer_up(self, peer: str) -> None:
         """Asks a newly linked peer which events it has.
@@ -341,7 +343,7 @@ class Recovery:
         self._ask_unknown_voter(peer)
 
     def _ask_unknown_voter(self, peer: str) -> None:
-        if not self._has_history and self._floor > 1:
+        if not self._has_history and self._smallest_majority > 1:
             self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
@@ -398,7 +400,7 @@ class Recovery:
             if targets.are_reached:
                 del self._targets[peer]
                 (self._uncounted if targets.status is quorum_wire.VoterStatus.UNCOUNTED else self._reached).add(peer)
-                self._has_met_whole |= targets.status is quorum_wire.VoterStatus.WHOLE
+                self._has_met_complete_peer |= targets.status is quorum_wire.VoterStatus.WHOLE
                 self._meet()
         if self.is_reconciled:
             self._targets.clear()
@@ -409,7 +411,11 @@ class Recovery:
         This does not count yet if no voter list is known and a single node may form a mesh. Both nodes are then
         starting for the first time, and they wait for a voter list.
         """
-        if not self._has_met and not self._is_catching_up and (self._registrations.configuration_id or self._floor > 1):
+        if (
+            not self._has_met
+            and not self._is_catching_up
+            and (self._registrations.configuration_id or self._smallest_majority > 1)
+        ):
             self._has_met = True
             self._kernel.due.add(FlushStep.COORDINATOR)
             self._kernel.emit(Reconciled())
@@ -452,7 +458,7 @@ class Recovery:
                 return
             if not is_counted:
                 status = quorum_wire.VoterStatus.UNCOUNTED
-            elif configuration_id == self._whole:
+            elif configuration_id == self._complete_under_id:
                 status = quorum_wire.VoterStatus.WHOLE
             parts = self._send_promises(peer, number)
         self._send_told(peer, number, parts + self._send_marks(peer, number), status)
@@ -461,7 +467,7 @@ class Recovery:
         self, peer: str, number: int, count: int, status: quorum_wire.VoterStatus = quorum_wire.VoterStatus.COUNTED
     ) -> None:
         body = body_of(ReplicaTable(), quorum_wire.write_told, quorum_wire.Told(number, count, status))
-        self._kernel.tell(peer, wire.Kind.TOLD, body)
+        self._kernel.send_body(peer, wire.Kind.TOLD, body)
 
     def _send_promises(self, peer: str, number: int) -> int:
         """Sends all promises of this node, and returns the number of messages."""
@@ -469,7 +475,7 @@ class Recovery:
         parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]
         for part, some in enumerate(parts):
             body = body_of(ReplicaTable(), quorum_wire.INHERIT.write, quorum_wire.PromiseTransfer(number, part, some))
-            self._kernel.tell(peer, wire.Kind.INHERIT, body)
+            self._kernel.send_body(peer, wire.Kind.INHERIT, body)
         return len(parts)
 
     def _send_marks(self, peer: str, number: int) -> int:
@@ -483,5 +489,5 @@ class Recovery:
             if applied:
                 marks += 1
                 body = body_of(system.table, quorum_wire.MARK.write, quorum_wire.Mark(number, applied))
-                self._kernel.tell(peer, wire.Kind.MARK, body, name)
+                self._kernel.send_body(peer, wire.Kind.MARK, body, name)
         return marks

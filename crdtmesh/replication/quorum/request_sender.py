@@ -36,7 +36,7 @@ class RequestSender:
             else (wire.Kind.CONFIRM, quorum_wire.CONFIRM.write)
         )
         body = body_of(batch.shard.table, write, request)
-        self._kernel.tell(peer, kind, body, batch.shard.system)
+        self._kernel.send_body(peer, kind, body, batch.shard.system)
 
     def read(self, peer: str, read: QuorumRead) -> None:
         """Asks a voter for its state of an entry (READ), and also for a promise if the read has a ballot (PREPARE)."""
@@ -52,7 +52,7 @@ class RequestSender:
             (wire.Kind.READ, quorum_wire.READ.write) if is_read else (wire.Kind.PREPARE, quorum_wire.write_prepare)
         )
         body = body_of(applied.table, write, request)
-        self._kernel.tell(peer, kind, body, key.system)
+        self._kernel.send_body(peer, kind, body, key.system)
 
     def send_entries(self, peer: str, shard: Shard, theirs: CausalContext, numbers: list[int]) -> None:
         """Sends a voter the entries with these numbers, as a repair against its applied set `theirs`."""

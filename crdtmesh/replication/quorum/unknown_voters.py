@@ -47,7 +47,7 @@ class UnknownVoters:
         """
         self._asked.setdefault(peer, CatchUpTargets())
         body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, self._number)
-        self._kernel.tell(peer, wire.Kind.TELL, body)
+        self._kernel.send_body(peer, wire.Kind.TELL, body)
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
         """Records a peer's applied sets for one system. Only the shard that holds the voter list is kept."""

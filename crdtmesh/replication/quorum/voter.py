@@ -19,7 +19,7 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.anti_entropy.read_repair import asked_for, entry_messages, owners_of
+from crdtmesh.replication.anti_entropy.read_repair import entry_messages, owners_of, requested_entries
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import REMOVAL_KEY
@@ -76,7 +76,7 @@ class Voter:
                 and not self._is_of_another_list(peer, request)
             ):
                 lacks = quorum_wire.Lacks(shard.number, request.number, shard.applied)
-                self._kernel.tell(
+                self._kernel.send_body(
                     peer, wire.Kind.LACKS, body_of(shard.table, quorum_wire.LACKS.write, lacks), shard.system
                 )
         if not is_known:
@@ -157,7 +157,7 @@ class Voter:
             if self._has_promised(peer, shard, request, names):
                 return True
         body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, request.number)
-        self._kernel.tell(peer, wire.Kind.CONFIRMED, body)
+        self._kernel.send_body(peer, wire.Kind.CONFIRMED, body)
         return True
 
     def _has_promised(
@@ -176,7 +176,7 @@ class Voter:
 
     def _refuse(self, peer: str, request: quorum_wire.Request, ballot: Ballot) -> None:
         body = body_of(ReplicaTable(), quorum_wire.REFUSED.write, quorum_wire.Refused(request.number, ballot))
-        self._kernel.tell(peer, wire.Kind.REFUSED, body)
+        self._kernel.send_body(peer, wire.Kind.REFUSED, body)
 
     def _may_confirm_removal(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
         """Returns False for the removal of a voter until this node has all events of the requesting peer.
@@ -205,7 +205,7 @@ class Voter:
             if self._promises.of(EntryKey(shard.system, *claim.name)) > claim.ballot
         )
         body = body_of(ReplicaTable(), quorum_wire.ACCEPTED.write, quorum_wire.Accepted(confirm.number, refused))
-        self._kernel.tell(peer, wire.Kind.ACCEPTED, body)
+        self._kernel.send_body(peer, wire.Kind.ACCEPTED, body)
 
     def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
         """Sends the entry's events that the requester lacks, followed by this node's applied set (HAS).
@@ -215,7 +215,7 @@ class Voter:
         """
         if not shard.reaches(read.applied):
             return
-        numbers = asked_for(shard, read.name, shard.applied.difference(read.applied))
+        numbers = requested_entries(shard, read.name, shard.applied.difference(read.applied))
         messages: list[bytes] = []
         events = CausalContext(shard.table)
         if numbers:
@@ -227,4 +227,4 @@ class Voter:
         body = body_of(
             shard.table, quorum_wire.HAS.write, quorum_wire.Has(shard.number, read.number, shard.applied, events)
         )
-        self._kernel.tell(peer, wire.Kind.HAS, body, shard.system)
+        self._kernel.send_body(peer, wire.Kind.HAS, body, shard.system)

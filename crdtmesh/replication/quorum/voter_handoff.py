@@ -190,7 +190,7 @@ class VoterHandoff:
         request.targets.setdefault(peer, CatchUpTargets())
         self._kernel.due.add(FlushStep.HANDOVER)
         body = body_of(ReplicaTable(), quorum_wire.NUMBER.write, request.number)
-        self._kernel.tell(peer, wire.Kind.TELL, body)
+        self._kernel.send_body(peer, wire.Kind.TELL, body)
 
     def _needed(self) -> int:
         return needed_of(MAJORITY, self._voters.of(MESH_SYSTEM), self._kernel)

@@ -1,7 +1,7 @@
 """Write-back phase of a quorum read: finds the responding voters that lack events of the entry that was read."""
 
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.anti_entropy.read_repair import asked_for, events_of
+from crdtmesh.replication.anti_entropy.read_repair import events_of, requested_entries
 from crdtmesh.replication.quorum.requests import QuorumRead
 from crdtmesh.replication.state.shard import Shard
 
@@ -15,7 +15,7 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
     for peer in read.responses:
         theirs = applied_at(read, peer, shard)
         missing = shard.applied.difference(theirs)
-        numbers = asked_for(shard, read.key[1:], missing)
+        numbers = requested_entries(shard, read.key[1:], missing)
         if read.key.type_name and not numbers:
             continue
         # If a peer lacks events that were trimmed from the index, it is unknown whether they touched this entry. The

@@ -31,7 +31,7 @@ BLOCK_TYPE: Final = "ORSet"
 _ALONE_TYPE: Final = "LWWRegister"
 
 
-def beside(key: EntryKey, name: str) -> EntryKey:
+def outbox_call_key(key: EntryKey, name: str) -> EntryKey:
     """Returns the key of the outbox call `name` of the actor whose state has `key`. Both are in the same shard."""
     return EntryKey(key.system, f"{key.key}{CALLS_MARK}{name}", CALL_TYPE)
 
@@ -46,7 +46,7 @@ def is_block(key: EntryKey) -> bool:
     return key.type_name == BLOCK_TYPE and CALLS_MARK in key.key
 
 
-def given_up(call: EntryKey) -> EntryKey:
+def dead_letter_key_of(call: EntryKey) -> EntryKey:
     """Returns the key of a call's dead letter, given the key of the call."""
     state, _, name = call.key.partition(CALLS_MARK)
     return EntryKey(call.system, f"{state}{DEAD_LETTER_MARK}{name}", CALL_TYPE)
@@ -60,4 +60,8 @@ def is_dead_letter(key: EntryKey) -> bool:
 def call_key_of(dead_letter: EntryKey) -> EntryKey:
     """Returns the original key of a call, given the key of its dead letter. The inverse of `dead_letter_key_of`."""
     state, _, name = dead_letter.key.partition(DEAD_LETTER_MARK)
-    return beside(dead_letter._replace(key=state), name) if name else EntryKey(dead_letter.system, state, _ALONE_TYPE)
+    return (
+        outbox_call_key(dead_letter._replace(key=state), name)
+        if name
+        else EntryKey(dead_letter.system, state, _ALONE_TYPE)
+    )

@@ -60,7 +60,7 @@ class Entry:
         is_dirty: True if the entry changed since a checkpoint last wrote it.
         needs_hashing: True if the entry changed since it was last added to the bucket hashes.
         is_untouched: True if nothing was ever joined into the entry and it has no row on disk.
-        is_large: True if the entry has passed the soft size limit and this was reported.
+        is_over_soft_limit: True if the entry has passed the soft size limit and this was reported.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.
         changes: the log in which `recent_changes` records the entry's changes, if any.
@@ -73,7 +73,7 @@ class Entry:
         "data_type",
         "is_dirty",
         "is_hidden",
-        "is_large",
+        "is_over_soft_limit",
         "is_untouched",
         "key",
         "name",
@@ -96,7 +96,7 @@ class Entry:
         self.size_bytes = 0
         self.is_dirty = False
         self.is_hidden = False
-        self.is_large = False
+        self.is_over_soft_limit = False
         self.needs_hashing = False
         self.is_untouched = True
         self.open_snapshot: Snapshot | None = None

@@ -92,7 +92,7 @@ def measure(entry: Entry, table: ReplicaTable) -> int:
 def is_measured(entry: Entry, size_bytes: int) -> bool:
     """Returns True if an update of this size pushes the estimate past a limit, so that the entry must be measured."""
     estimate = entry.size_bytes + size_bytes
-    return estimate > ENTRY_BYTES_SOFT and (not entry.is_large or estimate > ENTRY_BYTES_MAX)
+    return estimate > ENTRY_BYTES_SOFT and (not entry.is_over_soft_limit or estimate > ENTRY_BYTES_MAX)
 
 
 def require_room(
@@ -126,7 +126,7 @@ def require_room(
     if estimate <= soft:
         entry.size_bytes = estimate
         return False
-    if not replaces and (not entry.is_large or estimate > hard):
+    if not replaces and (not entry.is_over_soft_limit or estimate > hard):
         estimate = measure(entry, table) + size_bytes
     if size_bytes and estimate > hard:
         raise LimitExceeded(

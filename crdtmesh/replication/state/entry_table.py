@@ -353,7 +353,7 @@ class EntryTable:
         if len(self) < len(self._numbered):
             self._free = [number for number, entry in enumerate(self._numbered) if entry is None]
 
-    def take_back(self, entry: Entry) -> None:
+    def drop_unused(self, entry: Entry) -> None:
         """Undoes `make` for an entry to which nothing was applied."""
         self._remove(entry)
         if self._returned.pop(entry.name, None) is None:

@@ -62,7 +62,7 @@ NEVER_DUE_MS: Final = 1 << 62
 """A wall-clock time that means "never"."""
 
 
-def cell_of(key: EntryKey) -> EntryKey:
+def expiry_key(key: EntryKey) -> EntryKey:
     """Returns the key of the companion entry that stores an entry's expiry time."""
     return EntryKey(key.system, f"{key.key}{EXPIRY_MARK}{key.type_name}", EXPIRY_TYPE)
 
@@ -152,9 +152,9 @@ class Expiry:
             for number in expiry_numbers + ids:
                 companion = shard.entries.numbered(number)
                 if companion is not None:
-                    self.noted(companion)
+                    self.on_changed(companion)
 
-    def noted(self, companion: Entry) -> None:
+    def on_changed(self, companion: Entry) -> None:
         """Updates the expiry schedule after an entry has changed.
 
         Only three kinds of entries matter: those that hold an expiry time, those that hold operation ids, and expired
@@ -193,7 +193,7 @@ class Expiry:
         """Returns an entry's expiry time, or None. A time embedded in the value overrides the companion entry."""
         entry = self._systems.entry(key) if key.type_name == REGISTER_TYPE else None
         until_ms = None if entry is None else until_in(entry.store)
-        return expires_ms(companion or self._systems.entry(cell_of(key))) if until_ms is None else until_ms
+        return expires_ms(companion or self._systems.entry(expiry_key(key))) if until_ms is None else until_ms
 
     def _track_ids(self, entry: Entry) -> None:
         if entry.is_bottom:
@@ -251,13 +251,13 @@ class Expiry:
         """Stops tracking an entry of operation ids that was removed."""
         self._ids.pop(key, None)
 
-    def is_whole(self, key: EntryKey) -> bool:
+    def has_all_expiry_events(self, key: EntryKey) -> bool:
         """Returns True if every known event that wrote the entry's expiry time has been applied.
 
         Otherwise part of the entry may still arrive, and would never expire if the expiry time were removed now.
         """
         shard = self._systems.find_for(key)
-        companion = None if shard is None else shard.entries.find(cell_of(key)[1:])
+        companion = None if shard is None else shard.entries.find(expiry_key(key)[1:])
         if shard is None or companion is None:
             return True
         missing = shard.known.difference(shard.applied).intervals()

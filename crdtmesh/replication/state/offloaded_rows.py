@@ -87,7 +87,7 @@ class OffloadedRows:
         Returns None if the row is already cached, or if the entry is small, empty or a Yjs document (which is stored in
         several rows). The caller then encodes it on the loop if necessary.
         """
-        if entry.row or not self._options.is_long(entry.size_bytes):
+        if entry.row or not self._options.is_large(entry.size_bytes):
             return None
         if entry.name.type_name == DOCUMENT_TYPE or entry.is_bottom:
             return None

@@ -67,7 +67,7 @@ PRUNE_EVERY: Final = 64
 _REMOVED_AT_ONCE_MAX: Final = 256
 
 
-def beside(key: EntryKey) -> EntryKey:
+def ids_key(key: EntryKey) -> EntryKey:
     """Returns the key of the companion entry that holds an entry's operation ids."""
     return EntryKey(key.system, f"{key.key}{IDS_MARK}", IDS_TYPE)
 
@@ -128,7 +128,7 @@ def _answer(encoded: bytes) -> Answer:
     return NO_ANSWER
 
 
-def noting(
+def adding(
     kept: EntryView | None, operation_id: str, *, answer: Answer = NO_ANSWER, wall_ms: int, until_ms: int
 ) -> list[Operation]:
     """Returns the operations that add an id, and that occasionally prune expired and surplus ids."""

@@ -27,7 +27,7 @@ class PackedEntry:
 
     def __init__(self, key: EntryKey, row: bytes, unpacked: Callable[[], Entry]) -> None:
         self.key = key
-        self.version = 1  # the version that an entry has when it is first unpacked
+        self.version = 1  # even if the entry had a higher version before `EntryTable.repack`; compare `row` instead
         self.size_bytes = len(row)
         self.is_hidden = False
         self.row = row

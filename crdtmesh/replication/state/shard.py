@@ -313,7 +313,7 @@ class Shard:
         for low, high, number in self.index.runs(first >> DOT_BITS, first & N_MAX, last & N_MAX):
             yield base | low, base | high, number
 
-    def is_above(self, context: CausalContext) -> bool:
+    def has_unissued_dots(self, context: CausalContext) -> bool:
         """Returns True if a context contains dots of our own replica id that this node never issued."""
         return context.greatest(self.mutation.replica) >= self.mutation.next & N_MAX
 

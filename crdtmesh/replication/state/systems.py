@@ -387,7 +387,7 @@ class Systems:
         self.keep(made)
         return made
 
-    def take_back(self, system: str) -> None:
+    def drop_unused(self, system: str) -> None:
         """Drops a system if it has no entries and no events, as after an update without effect."""
         if not any(len(shard.entries) or shard.known for shard in self._systems.get(system) or ()):
             self._systems.pop(system, None)

@@ -24,23 +24,23 @@ class Chunk(NamedTuple):
         numbers: the numbers of all entries in the chunk.
         stage: the message without `rows`. Its entries have a store or a packed row, and the dots that the peer lacks.
         rows: the entries that are sent as rows; some may not be encoded yet.
-        is_long: True if the chunk has a large entry. It then holds copies, and is encoded in a thread.
+        is_large: True if the chunk has a large entry. It then holds copies, and is encoded in a thread.
     """
 
     numbers: list[int]
     stage: messages.Stage
     rows: list[bytes | Unwritten]
-    is_long: bool
+    is_large: bool
 
 
 def encode_chunk(table: ReplicaTable, chunk: Chunk) -> bytes:
     """Returns the body of the STAGE. Changes no shared state, so it can run in a worker thread."""
     rows = tuple([each if isinstance(each, bytes) else write_row(*each, table) for each in chunk.rows])
-    entries = tuple([_whole(each, table) for each in chunk.stage.entries])
+    entries = tuple([_with_live_dots(each, table) for each in chunk.stage.entries])
     return messages.encode_stage(table, chunk.stage._replace(entries=entries, rows=rows))
 
 
-def _whole(state: EntryState, table: ReplicaTable) -> EntryState:
+def _with_live_dots(state: EntryState, table: ReplicaTable) -> EntryState:
     """Returns an entry's state with all its live dots added to its context.
 
     This includes dots that the peer has already applied, because it may have lost their data.

@@ -229,7 +229,7 @@ class Stagings:
             if staging.peer == peer:
                 staging.peer = None
 
-    def heard(self, peer: str, now_ns: int) -> None:
+    def on_fragment(self, peer: str, now_ns: int) -> None:
         """Counts a message fragment from a peer as progress, because a large chunk can take longer than the timeout."""
         for staging in self._stagings.values():
             if staging.peer == peer:
@@ -321,7 +321,7 @@ def take_over(
 
     # If an entry was sent more than once, for example in a resumed transfer, the last state is the newest.
     latest = {state.name: state for state in states}
-    cold, opened = _sorted_out(shard, takeover, rows, latest)
+    cold, opened = _split_rows(shard, takeover, rows, latest)
     latest.update(opened)
     applied = takeover.known.difference(takeover.unapplied)
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
@@ -341,7 +341,7 @@ def take_over(
     return Taken(changes, list(cold), [state.name for state in found.whole])
 
 
-def _sorted_out(
+def _split_rows(
     shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
 ) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
     """Splits received rows into those that can be stored still encoded (packed) and those that must be joined.

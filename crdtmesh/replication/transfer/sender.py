@@ -171,7 +171,7 @@ class OutgoingTransfer(RepairSession):
         shard = self.shard
         rows = [number for number in numbers if number not in self._dots] if self._sends_rows else []
         states = [number for number in numbers if number in self._dots] if self._sends_rows else numbers
-        is_long = self._has_large_entry(numbers)
+        is_large = self._has_large_entry(numbers)
         spans: dict[tuple[Dot, Dot], None] = {}
         for number in states:
             for first, last in self._dots.get(number, ()):
@@ -181,14 +181,14 @@ class OutgoingTransfer(RepairSession):
             session=self.number,
             chunk=self._next_chunk,
             clock=clock,
-            entries=tuple([self._whole(number, is_copied=is_long) for number in states]),
+            entries=tuple([self._entry_state(number, is_copied=is_large) for number in states]),
             spans=tuple(spans),
             buckets=tuple(buckets),
             done=tuple(done),
             grown=shard.known.difference(self._offered) if self.is_done else None,
             unapplied=shard.known.difference(shard.applied) if self.is_done else None,
         )
-        return Chunk(numbers, stage, [self._row(number, is_copied=is_long) for number in rows], is_long)
+        return Chunk(numbers, stage, [self._row(number, is_copied=is_large) for number in rows], is_large)
 
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
         return entry.size_bytes
@@ -337,7 +337,7 @@ class OutgoingTransfers:
                 self._progress_ns[peer] = now_ns
                 body = head.offer()
                 if body is not None:
-                    self._kernel.tell(peer, wire.Kind.OFFER, body, head.shard.system)
+                    self._kernel.send_body(peer, wire.Kind.OFFER, body, head.shard.system)
             elif len(queue) > 1:
                 # Hash the next shard in advance, so that the peer need not wait for it.
                 queue[1].shard.fingerprints.hash_pending(HASHED_PER_STEP)
@@ -376,7 +376,7 @@ class OutgoingTransfers:
         self._progress_ns[peer] = kernel.now_ns
         while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
             chunk = head.stage(kernel.systems.clock.time)
-            if chunk.is_long:
+            if chunk.is_large:
                 encode = partial(encode_chunk, head.shard.table, chunk)
                 kernel.emit(DeferredMessage(encode, partial(self._on_written, peer, chunk)))
                 return
@@ -390,7 +390,7 @@ class OutgoingTransfers:
         """Sends the drafted chunk. If it exceeds the message limit, aborts the transfer and returns False."""
         body = head.staged(encoded)
         if not head.is_failed:
-            self._kernel.tell(peer, wire.Kind.STAGE, body, head.shard.system)
+            self._kernel.send_body(peer, wire.Kind.STAGE, body, head.shard.system)
             return True
         for entry in head.oversized:
             self._kernel.alarm("entry_refused", f"entry {key_text(entry.key.key)} is too large to be sent to {peer}")

@@ -94,12 +94,12 @@ class Transfer:
         """Runs one slice of hashing for this node's audit and for the audits of peers, and handles mismatches."""
         kernel = self._kernel
         for peer, shard, body in self.auditor.tick(kernel.outbox.peers, kernel.systems, now_ns=kernel.now_ns):
-            kernel.tell(peer, wire.Kind.AUDIT, body, shard.system)
+            kernel.send_body(peer, wire.Kind.AUDIT, body, shard.system)
         for peer, shard, answer in self.auditor.found():
             detail = f"shard {shard.number} of {shard.system!r:.64} differs from {peer} despite equal applied events"
             kernel.alarm("audit_mismatch", detail)
             if answer:
-                kernel.tell(peer, wire.Kind.AUDIT, answer, shard.system)
+                kernel.send_body(peer, wire.Kind.AUDIT, answer, shard.system)
             else:
                 self.outgoing.begin(peer, shard, shard.applied.copy(), wants_return=True)
         kernel.maintenance.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
@@ -121,7 +121,7 @@ class Transfer:
             return
         self.outgoing.tick()
         for peer, want in self.stagings.tick(self._kernel.systems, now_ns=self._kernel.now_ns):
-            self._kernel.tell(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, want))
+            self._kernel.send_body(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, want))
         self._schedule_step()
 
     # --- peer messages, by kind
@@ -147,7 +147,7 @@ class Transfer:
         if self._offloaded_messages.hold_back(frame, source, stage):
             return
         kernel = self._kernel  # the system is already registered, because a chunk is accepted only after its offer
-        kernel.witness(stage.clock, source)
+        kernel.observe_stamp(stage.clock, source)
         shard = system.shard(stage.shard)
         for state in stage.entries:
             kernel.check_own_dots(shard, state.context, source)
@@ -156,7 +156,7 @@ class Transfer:
             return
         if stage.grown is not None:
             self._take_over(shard, source)
-        kernel.tell(
+        kernel.send_body(
             source, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, wire.Ack(stage.session, stage.chunk))
         )
 
@@ -187,7 +187,7 @@ class Transfer:
         entries, took_ns = len(complete.states) + len(complete.rows), kernel.now_ns - complete.began_ns
         kernel.emit(ShardTaken(shard.system, shard.number, kernel.systems.shards, source, entries, took_ns))
         self._repairer.trimmed(shard)
-        self._repairer.troubled()
+        self._repairer.reset_backoff()
         self.outgoing.give_up(shard)
         self._repairer.catch_up.compared(shard, shard.applied)
         if complete.wants_back:

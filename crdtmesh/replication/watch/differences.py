@@ -92,10 +92,10 @@ class Shown:
 
     Attributes:
         size_bytes: approximate memory of the value and of the index of its elements.
-        is_long: True if the entry is large, so that reading and comparing it should be offloaded.
+        is_large: True if the entry is large, so that reading and comparing it should be offloaded.
     """
 
-    __slots__ = ("__weakref__", "_elements", "_read", "_value", "is_long", "size_bytes", "version")
+    __slots__ = ("__weakref__", "_elements", "_read", "_value", "is_large", "size_bytes", "version")
 
     def __init__(
         self,
@@ -107,7 +107,7 @@ class Shown:
     ) -> None:
         self.version = version
         self.size_bytes = size_bytes or 2 * size_of(value)
-        self.is_long = read is not None
+        self.is_large = read is not None
         self._value = value
         self._read = read
         self._elements: dict[bytes, PlainValue] | None = None

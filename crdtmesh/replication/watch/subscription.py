@@ -100,7 +100,7 @@ class WatchEvent(NamedTuple):
     is_expired: bool = False
 
 
-def told(event: WatchEvent) -> WatchEvent | None:
+def resolved(event: WatchEvent) -> WatchEvent | None:
     """Computes the values or the difference that an event postponed. Returns None if the value is unchanged.
 
     This costs O(entry), and may run in any thread.
@@ -140,18 +140,18 @@ class WatchBatch(NamedTuple):
     size_bytes: int
 
     @property
-    def is_told(self) -> bool:
+    def is_resolved(self) -> bool:
         """Whether the differences of all events have been computed."""
         return not any(isinstance(event.difference, Comparison) for event in self.events)
 
     @property
-    def says_nothing(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether the batch is empty, so that it need not be sent to the reader."""
         return not (self.events or self.begins or self.completes)
 
-    def told(self) -> "WatchBatch":
+    def resolved(self) -> "WatchBatch":
         """Returns the batch with all differences computed. Complexity: O(size of its large entries)."""
-        return self._replace(events=tuple(event for each in self.events if (event := told(each)) is not None))
+        return self._replace(events=tuple(event for each in self.events if (event := resolved(each)) is not None))
 
 
 WatchEnd = Literal["limit_reached", "storage_failed"]
@@ -198,7 +198,7 @@ class Watch:
         self.expired: set[EntryKey] = set()
         self.own: set[int] = set()
         self.is_early = is_early
-        self.noted = 0
+        self.notified_version = 0
         self.awaits_disk = True
         self.shown: dict[EntryKey, Shown] = {}
         self.committing: WatchBatch | None = None
@@ -237,7 +237,9 @@ class Watch:
         on disk.
         """
         return (
-            self.is_early and not self.awaits_disk and all(each.version <= self.noted for each in self.shown.values())
+            self.is_early
+            and not self.awaits_disk
+            and all(each.version <= self.notified_version for each in self.shown.values())
         )
 
     @property

@@ -30,7 +30,7 @@ from crdtmesh.replication.watch.subscription import (
     WatchEnd,
     WatchEvent,
     WatchKind,
-    told,
+    resolved,
 )
 
 # A batch is sent as one message, and is closed when it reaches either limit. The limits keep it far below the
@@ -197,7 +197,7 @@ class Watches:
         for watch in watches:
             if not watch.selection.has(key):
                 continue
-            watch.noted = max(watch.noted, version)
+            watch.notified_version = max(watch.notified_version, version)
             if version in watch.own:
                 watch.own.discard(version)
             else:
@@ -374,8 +374,8 @@ class Watches:
             is_lagged=is_lagged,
             is_expired=is_expired and new is None,
         )
-        is_long = any(each is not None and each.is_long for each in (old, new))
-        return event if is_long else told(event)
+        is_large = any(each is not None and each.is_large for each in (old, new))
+        return event if is_large else resolved(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
         """Fast path of `_event` for a small existing entry, if the reader wants only current values."""

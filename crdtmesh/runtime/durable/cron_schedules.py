@@ -22,7 +22,7 @@ from typing import Final
 from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.durable_calls import beside
+from crdtmesh.replication.state.durable_calls import outbox_call_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
@@ -440,7 +440,7 @@ class CronSchedules:
 
     def _is_in_flight(self, bucket: EntryKey, schedule: EntryKey, call_ms: int) -> bool:
         """Returns whether the call of an occurrence has not ended yet."""
-        call = beside(bucket, place_of(call_ms, tick_name(schedule, call_ms)))
+        call = outbox_call_key(bucket, place_of(call_ms, tick_name(schedule, call_ms)))
         return bool(call_ms) and self._schedules.find(call) is not None
 
     def _taken(self, bucket: EntryKey, ticks: Mapping[EntryKey, CronSchedule], answer: CallFailure | str) -> None:

@@ -13,7 +13,7 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
-from crdtmesh.replication.state.durable_calls import call_key_of, given_up
+from crdtmesh.replication.state.durable_calls import call_key_of, dead_letter_key_of
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.durable.call_index import CallIndex
@@ -114,7 +114,7 @@ class DeadLetters:
 
     def _write(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
         noted = [Operation("set", ([call.value, wall_ms, reason],))]
-        update = Update(given_up(call.key), noted, others, beside=[call.ending], ttl_ms=RETENTION_MS)
+        update = Update(dead_letter_key_of(call.key), noted, others, companions=[call.ending], ttl_ms=RETENTION_MS)
         self._replica.apply(update, wall_ms=wall_ms)
 
     def retry(self, found: DeadLetter, *, wall_ms: int) -> None:
@@ -124,7 +124,7 @@ class DeadLetters:
             ReplicationError: nothing was changed.
         """
         kept = [Operation("set", (found.call.value,))]
-        self._replica.apply(Update(found.call.key, kept, beside=[(found.key, _CLEAR)]), wall_ms=wall_ms)
+        self._replica.apply(Update(found.call.key, kept, companions=[(found.key, _CLEAR)]), wall_ms=wall_ms)
 
     def drop(self, key: EntryKey, *, wall_ms: int) -> None:
         """Deletes a dead letter.

@@ -180,7 +180,9 @@ class ScheduledCalls:
             for key, operations in [task.ending for task in group]:
                 parts.setdefault(key, []).extend(operations)
             (key, first), *others = parts.items()
-            written.append((key, self._replica.apply(Update(key, first, beside=others), wall_ms=wall_ms).event, group))
+            written.append(
+                (key, self._replica.apply(Update(key, first, companions=others), wall_ms=wall_ms).event, group)
+            )
         return written
 
 

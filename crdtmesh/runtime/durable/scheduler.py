@@ -236,11 +236,11 @@ class Scheduler:
             self.dead_letters.changed(key)
             return True
         if is_outbox_call(key):
-            self._kernel.replica.note_kept_calls()
+            self._kernel.replica.mark_outbox_calls()
             self._call_changed(key)
             return True
         if is_block(key):
-            self._kernel.replica.note_kept_calls()
+            self._kernel.replica.mark_outbox_calls()
             self._messages.changed(key, touched)
             self._arm()
             return True

@@ -83,4 +83,4 @@ class MessageBatches:
         parts = [part for part in parts if (group := group_of(part[0])) is not None and group.actor in subscribers]
         if parts:
             key, operations = parts[0]
-            self._kernel.replica.apply(Update(key, operations, beside=parts[1:]), wall_ms=self._kernel.wall_ms)
+            self._kernel.replica.apply(Update(key, operations, companions=parts[1:]), wall_ms=self._kernel.wall_ms)

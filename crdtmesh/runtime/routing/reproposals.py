@@ -10,7 +10,7 @@ write. The node that acknowledged "bert" does so at once, and the other nodes af
 
 from typing import Final
 
-from crdtmesh.replication.agreement.registers import REGISTER_TYPE, unheard
+from crdtmesh.replication.agreement.registers import REGISTER_TYPE, write_without_ballot
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import address_of
@@ -47,7 +47,7 @@ class Reproposals:
         if key.type_name != REGISTER_TYPE or key in self._due_ns:
             return
         entry = self._replica.written(key)
-        cell = None if entry is None else unheard(entry.store)
+        cell = None if entry is None else write_without_ballot(entry.store)
         if cell is not None:
             is_own = cell[1] == self._replica.replica_id
             due_ns = self._due_ns[key] = now_ns if is_own else now_ns + _FALLBACK_DELAY_NS
@@ -57,7 +57,7 @@ class Reproposals:
         """Starts the reproposals that are due. Each is retried until the entry has no write without a ballot left."""
         for key in [key for key, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             entry = self._replica.written(key)
-            if entry is None or unheard(entry.store) is None:
+            if entry is None or write_without_ballot(entry.store) is None:
                 del self._due_ns[key]
                 continue
             self._due_ns[key] = now_ns + _ATTEMPT_NS

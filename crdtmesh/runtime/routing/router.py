@@ -187,7 +187,7 @@ class Router:
             if busy is not None and busy.in_flight:
                 activation = busy
         keys = self._turns.state_access.ballot_keys(update)
-        if update.only_looks and self._defers_to_owner(turn, needs_ballot=bool(keys)):
+        if update.is_read_only and self._defers_to_owner(turn, needs_ballot=bool(keys)):
             return
         agreed: list[Activation] = []
         for each in keys:

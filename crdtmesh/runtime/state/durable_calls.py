@@ -33,7 +33,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, decode
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, beside
+from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, outbox_call_key
 from crdtmesh.replication.update import Part
 
 _TURN_BYTES = 12
@@ -121,7 +121,7 @@ class DurableCall(NamedTuple):
         match self.call:
             case (str(block), message):
                 return EntryKey(state.system, block, BLOCK_TYPE), [Operation("add", (message,))]
-        return beside(state, self.place), [Operation("set", (self.call,))]
+        return outbox_call_key(state, self.place), [Operation("set", (self.call,))]
 
 
 def place_of(at_ms: int, name: str) -> str:

@@ -60,10 +60,10 @@ def write_state(  # noqa: PLR0913 - options by name
             now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
             lineage = lineage.with_operation(operation_id, wall_ms=now_ms, until_ms=ids_ms)
             if any(answer):
-                ids = operation_ids.beside(activation.key)
+                ids = operation_ids.ids_key(activation.key)
                 answer = answer._replace(stamp=written)
                 kept = replica.read(ids)
-                note = operation_ids.noting(kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms)
+                note = operation_ids.adding(kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms)
                 companions.append((ids, note))
             operation_id = ""
     elif lineage.stamps:
@@ -97,9 +97,9 @@ def write_state(  # noqa: PLR0913 - options by name
         [Operation("set", (opaque.to_plain(state, lineage),))],
         operation_id=operation_id,
         view=activation.view,
-        is_agreed=activation.claim.has_ballot,
+        is_linearizable=activation.claim.has_ballot,
         inside=(activation.key,) if until_ms else (),
-        beside=[*companions, *companion_parts(activation.key, relayed)],
+        companions=[*companions, *companion_parts(activation.key, relayed)],
         answer=answer,
     )
     result = replica.apply(update, wall_ms=wall_ms)

@@ -237,7 +237,7 @@ class Turns:
         if entry is None or entry.version == activation.resolved_version:
             return
         activation.resolved_version = entry.version
-        view = self._replica.snapshot(activation.key, is_agreed=activation.claim.has_ballot)
+        view = self._replica.snapshot(activation.key, is_linearizable=activation.claim.has_ballot)
         lost = opaque.undecided(view.store)
         view.close()
         for loser in lost:
@@ -291,7 +291,7 @@ class Turns:
             return True
         assert activation.key is not None
         try:
-            view = activation.view = self._replica.snapshot(activation.key, is_agreed=activation.claim.has_ballot)
+            view = activation.view = self._replica.snapshot(activation.key, is_linearizable=activation.claim.has_ballot)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)

@@ -74,7 +74,7 @@ def bring_up_to_date(activation: Activation, view: Snapshot, replica: Replica) -
         if data_type is not None and _is_larger(data_type, view, len(touched)):
             return _set_change(activation.definition.address, data_type, view, touched)
     address = activation.definition.address
-    if replica.is_long(view):
+    if replica.is_large(view):
         return StateUpdate(address, key.type_name, True, None, copy=view.copied())
     return StateUpdate(address, key.type_name, True, view.value())
 

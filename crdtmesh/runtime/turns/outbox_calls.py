@@ -86,7 +86,7 @@ class OutboxCalls:
             return workflow
         if not turn.outbox_calls:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
-            self._kernel.replica.note_kept_calls()
+            self._kernel.replica.mark_outbox_calls()
             calls: list[DurableCall] = []
             for number, effect in kept:
                 if CALL_ID_METADATA in effect.metadata:
@@ -113,7 +113,7 @@ class OutboxCalls:
             CrdtError, ReplicationError: nothing was changed.
         """
         (key, operations), *others = companion_parts(_anchor(turn, turn.workflow), turn.outbox_calls)
-        self._kernel.replica.apply(Update(key, operations, beside=others), wall_ms=self._kernel.wall_ms)
+        self._kernel.replica.apply(Update(key, operations, companions=others), wall_ms=self._kernel.wall_ms)
         turn.has_written = True
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:

@@ -18,10 +18,10 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation, require_operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CrdtError, InvalidOperation
-from crdtmesh.replication.agreement.registers import GONE_MS, VERSION_BYTES, decoded, unheard
+from crdtmesh.replication.agreement.registers import GONE_MS, VERSION_BYTES, decoded, write_without_ballot
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from crdtmesh.replication.state.expiry import cell_of, expires_ms
+from crdtmesh.replication.state.expiry import expires_ms, expiry_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.errors import Outcome
@@ -122,10 +122,10 @@ class RegisterUpdates:
         """
         assert activation.key is not None
         entry = self._replica.written(activation.key)
-        cell = None if entry is None else unheard(entry.store)
+        cell = None if entry is None else write_without_ballot(entry.store)
         if cell is None:
             return
-        expiry = self._replica.written(cell_of(activation.key))
+        expiry = self._replica.written(expiry_key(activation.key))
         after = RegisterValue(decoded(cell), version_of(activation.claim.ballot, activation.claim.write_count))
         activation.unconfirmed = self._write(
             activation, after, self._current_value(activation.key), until_ms=expires_ms(expiry) or 0, wall_ms=wall_ms

@@ -99,7 +99,7 @@ class Results:
             if self.outbox.refusal(turn, changes.workflow) is not None:
                 return None
             self.outbox.take(turn, changes.workflow, activation.view.key)
-        if isinstance(operations, InvalidOperation) or not self._replica.takes_long(
+        if isinstance(operations, InvalidOperation) or not self._replica.should_offload(
             ((activation.view.key, operations),)
         ):
             return None
@@ -366,9 +366,11 @@ def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> U
     """Builds a turn's update of a CRDT state."""
     key = view.key
     companions = companion_parts(key, turn.outbox_calls) if turn.outbox_calls else ()
-    update = Update(key, operations, operation_id=turn.operation_id, view=view, beside=companions, answer=turn.answer)
+    update = Update(
+        key, operations, operation_id=turn.operation_id, view=view, companions=companions, answer=turn.answer
+    )
     if turn.large_update is not None:
-        update.worked_out = turn.large_update.worked_out
+        update.precomputed = turn.large_update.precomputed
     return update
 
 

@@ -168,7 +168,7 @@ class StateAccess:
         """Answers with the current value of an entry. A large value is encoded in a worker thread."""
         if entry is None:
             answer(turn, *NOTHING_SHOWN)
-        elif self._replica.is_long(entry):
+        elif self._replica.is_large(entry):
 
             def deliver(payload: bytes | None) -> None:
                 if payload is None:
@@ -177,7 +177,7 @@ class StateAccess:
                     answer(turn, STATE_VALUE, payload)
 
             turn.phase = TurnPhase.HELD
-            self._replica.work_apart(DeferredMessage(partial(self._written, entry.copied()), deliver, is_answer=True))
+            self._replica.offload(DeferredMessage(partial(self._written, entry.copied()), deliver, is_answer=True))
         else:
             answer(turn, STATE_VALUE, self._written(entry))
 
@@ -329,7 +329,7 @@ class StateAccess:
             message = f"actor {definition.address}: {revisions.missing(kept, number, definition.revisions_max)}"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return False
-        view = self._replica.snapshot(key, is_agreed=activation.claim.has_ballot)
+        view = self._replica.snapshot(key, is_linearizable=activation.claim.has_ballot)
         put = [opaque.save_sibling(*loser) for loser in reversed(opaque.losing_siblings(view.store))]
         put += revisions.keep(kept, opaque_state(definition, view), definition.revisions_max)
         view.close()
@@ -367,7 +367,7 @@ class StateAccess:
                 inside += [key] * bool(until_ms)
             else:
                 parts.append((key, self._stamped(key, operations)))
-        return update.doing(parts, inside)
+        return update.with_parts(parts, inside)
 
     def ballot_keys(self, update: Update) -> list[EntryKey]:
         """Returns the entries of an update that are written under ballots, or that the update makes linearizable."""

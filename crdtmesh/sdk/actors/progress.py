@@ -14,13 +14,13 @@ class Progress:
     """The steps that the handler of one job reports, from any thread.
 
     Args:
-        tell: called on the event loop with the latest fraction and text.
+        report: called on the event loop with the latest fraction and text.
     """
 
-    __slots__ = ("_is_due", "_last", "_loop", "_tell", "is_over")
+    __slots__ = ("_is_due", "_last", "_loop", "_report", "is_over")
 
-    def __init__(self, tell: Callable[[float, str], None]) -> None:
-        self._tell = tell
+    def __init__(self, report: Callable[[float, str], None]) -> None:
+        self._report = report
         self._loop = asyncio.get_running_loop()
         self._last = (0.0, "")
         self._is_due = False
@@ -44,4 +44,4 @@ class Progress:
     def _send(self) -> None:
         self._is_due = False
         if not self.is_over:
-            self._tell(*self._last)
+            self._report(*self._last)

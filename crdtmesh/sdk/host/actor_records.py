@@ -94,10 +94,10 @@ class ActorRecord:
 class Route:
     """One action of one actor. The node refers to the actor and the action by numbers (handles) on the stream."""
 
-    __slots__ = ("action", "arguments", "cell", "takes_steps")
+    __slots__ = ("action", "arguments", "record", "takes_steps")
 
-    def __init__(self, cell: ActorRecord, action: ActionSpec) -> None:
-        self.cell = cell
+    def __init__(self, record: ActorRecord, action: ActionSpec) -> None:
+        self.record = record
         self.action = action
         self.takes_steps = action.takes_steps  # cached because each turn reads it twice
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
@@ -150,7 +150,7 @@ class OpaqueChange(NamedTuple):
 class Waiting(NamedTuple):
     """A turn whose handler is suspended at an `await`."""
 
-    cell: ActorRecord
+    record: ActorRecord
     turn: int
     context: Context[Any]
     coroutine: Coroutine[Any, Any, Any]

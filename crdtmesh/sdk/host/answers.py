@@ -74,7 +74,7 @@ class Answers:
             )
         )
 
-    def tell(self, turn: int, fraction: float, text: str) -> None:
+    def report_progress(self, turn: int, fraction: float, text: str) -> None:
         """Queues a job's progress report, replacing any unsent report of that job."""
         text = text[:STEP_CHARS_MAX].encode(errors="replace").decode()
         self._steps[turn] = pb.JobStep(turn=turn, fraction=fraction, text=text)

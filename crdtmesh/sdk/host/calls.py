@@ -148,6 +148,6 @@ class TurnCalls:
         if outer := context.metadata.get(OPERATION_METADATA):
             counts = self._counts = self._counts or {}
             counts[target, action] = count = counts.get((target, action), 0) + 1
-            told = "\x1f".join((outer, *context.ref, *target, action, str(count)))
-            metadata[OPERATION_METADATA] = hashlib.sha256(told.encode()).hexdigest()[:32]
+            identity = "\x1f".join((outer, *context.ref, *target, action, str(count)))
+            metadata[OPERATION_METADATA] = hashlib.sha256(identity.encode()).hexdigest()[:32]
         return metadata

@@ -53,7 +53,7 @@ class OpaqueCopy:
         return self._value, dict(self._kept_tags)
 
     def change(
-        self, value: Any, tags: dict[str, str], told: actor_pb2.ActorState | None = None
+        self, value: Any, tags: dict[str, str], target: actor_pb2.ActorState | None = None
     ) -> actor_pb2.ActorState | None:
         """Returns the state and tags to send to the node, or None if the turn changed neither.
 
@@ -74,7 +74,7 @@ class OpaqueCopy:
         # change the state later through an object that it kept.
         later = self._value if is_same else self._type.copy(type_url, data)
         self._changed = (type_url, data, later, tags)
-        message = actor_pb2.ActorState() if told is None else told
+        message = actor_pb2.ActorState() if target is None else target
         message.SetInParent()
         if tags:
             message.tags.update(tags)

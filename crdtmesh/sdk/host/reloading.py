@@ -49,11 +49,11 @@ class _Worker:
 
     async def _end(self, reports: asyncio.StreamReader) -> int:
         async for line in reports:
-            told = json.loads(line)
-            if isinstance(told, str):
-                self.files.add(told)
+            report = json.loads(line)
+            if isinstance(report, str):
+                self.files.add(report)
             elif not self.verdict.done():
-                self.verdict.set_result(told[0])
+                self.verdict.set_result(report[0])
         if not self.verdict.done():
             self.verdict.set_result("")
         return await self.process.wait()

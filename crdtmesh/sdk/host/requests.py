@@ -23,48 +23,48 @@ class Requests(AsyncIterator[Any]):
     """The requests of one call."""
 
     def __init__(self) -> None:
-        self._came: deque[Any] = deque()
+        self._unread: deque[Any] = deque()
         self._is_over = False
         # What the handler has produced (responses, `WANTED` or `_END`), each with the future that resumes the handler.
-        self._said: asyncio.Queue[tuple[Any, asyncio.Future[None]]] = asyncio.Queue()
-        self._standing: list[asyncio.Future[None]] = []
+        self._outputs: asyncio.Queue[tuple[Any, asyncio.Future[None]]] = asyncio.Queue()
+        self._paused: list[asyncio.Future[None]] = []
 
     def put(self, request: Any) -> None:
         """Adds a request that has arrived."""
-        self._came.append(request)
+        self._unread.append(request)
 
     def end(self) -> None:
         """Marks the end of the requests."""
         self._is_over = True
 
     async def __anext__(self) -> Any:
-        while not self._came:
+        while not self._unread:
             if self._is_over:
                 raise StopAsyncIteration
-            await self.say(WANTED)
-        return self._came.popleft()
+            await self.emit(WANTED)
+        return self._unread.popleft()
 
-    async def say(self, what: Any) -> None:
+    async def emit(self, output: Any) -> None:
         """Called in the handler's task: ends the current turn with a response or `WANTED`, and waits for the next."""
-        go_on = asyncio.get_running_loop().create_future()
-        self._said.put_nowait((what, go_on))
-        await go_on
+        resumed = asyncio.get_running_loop().create_future()
+        self._outputs.put_nowait((output, resumed))
+        await resumed
 
     def close(self) -> None:
         """Marks the end of the handler's output."""
-        self._said.put_nowait((_END, asyncio.get_running_loop().create_future()))
+        self._outputs.put_nowait((_END, asyncio.get_running_loop().create_future()))
 
-    async def hear(self) -> Any:
+    async def next_output(self) -> Any:
         """Resumes the handler, and returns its next response, or a marker if it needs a request or has finished."""
-        for go_on in self._standing:
-            if not go_on.done():
-                go_on.set_result(None)
-        what, go_on = await self._said.get()
-        self._standing = [go_on]
-        return what
+        for resumed in self._paused:
+            if not resumed.done():
+                resumed.set_result(None)
+        output, resumed = await self._outputs.get()
+        self._paused = [resumed]
+        return output
 
 
-async def said_by(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
+async def outputs_of(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
     """The output of a handler from turn to turn: its answers, and `WANTED` whenever it waits for a request.
 
     Args:
@@ -73,8 +73,8 @@ async def said_by(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
     """
     task = asyncio.get_running_loop().create_task(_run(made, requests))
     try:
-        while (said := await requests.hear()) is not _END:
-            yield said
+        while (output := await requests.next_output()) is not _END:
+            yield output
         await task
     finally:
         task.cancel()
@@ -85,10 +85,10 @@ async def said_by(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
 async def _run(made: Any, requests: Requests) -> None:
     try:
         if isinstance(made, Coroutine):
-            await requests.say(await made)
+            await requests.emit(await made)
             return
         async with contextlib.aclosing(cast("AsyncGenerator[Any, None]", made)) as answers:
             async for answer in answers:
-                await requests.say(answer)
+                await requests.emit(answer)
     finally:
         requests.close()

@@ -27,7 +27,7 @@ from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.host.actor_records import ActorRecord, Route, Waiting, resume
-from crdtmesh.sdk.host.requests import WANTED, Requests, said_by
+from crdtmesh.sdk.host.requests import WANTED, Requests, outputs_of
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
@@ -90,17 +90,17 @@ class Streams:
         command, _, name = extra.metadata.get(STREAM_METADATA, "").partition(":")
         stream = self._open.get(name)
         if stream is None and command == "open":
-            cell = route.cell
+            record = route.record
             own = (
                 route
-                if cell.spec.state is not None
-                else Route(ActorRecord(cell.spec, cell.ref, cell.user), route.action)
+                if record.spec.state is not None
+                else Route(ActorRecord(record.spec, record.ref, record.user), route.action)
             )
             stream = self._open[name] = _Stream(own)
             self._make_room()
         # For a stateful actor, use the current route. The one saved in the stream is stale if the actor was passivated
         # since.
-        return route if stream is None or route.cell.spec.state is not None else stream.route
+        return route if stream is None or route.record.spec.state is not None else stream.route
 
     def step(
         self, route: Route, type_url: str, payload: bytes, extra: pb.TurnExtra | None
@@ -143,7 +143,7 @@ class Streams:
         """
         if stream.generator is None or stream.context is None:
             made = stream.route.action.call(user, context, *arguments)
-            stream.generator = _generator(made) if stream.requests is None else said_by(made, stream.requests)
+            stream.generator = _generator(made) if stream.requests is None else outputs_of(made, stream.requests)
             stream.context = context
         own = stream.context
         own.state, own.tags, own.metadata, own.asks = context.state, context.tags, context.metadata, None
@@ -231,7 +231,7 @@ async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[
             item.is_end = not stream.route.action.is_stream
             if item.is_end and own.asks is not None and own.asks.workflow.HasField("pipe"):
                 return value
-            if stream.requests is None and stream.route.cell.spec.state is None and item.HasField("value"):
+            if stream.requests is None and stream.route.record.spec.state is None and item.HasField("value"):
                 _add_more(item, stream, generator, own)
     if own.asks is not None and own.asks.is_delegated:
         raise BindingError(f"{own.action}: a stream can't pipe or forward; call the other actor directly")
@@ -282,7 +282,7 @@ def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[An
             stream.failure, own.asks = error, None
             return
         else:
-            stream.begun = Waiting(stream.route.cell, 0, own, step, waits_for, contextvars.copy_context())
+            stream.begun = Waiting(stream.route.record, 0, own, step, waits_for, contextvars.copy_context())
             return
 
 

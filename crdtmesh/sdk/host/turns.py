@@ -108,7 +108,7 @@ class Turns:
         self._users = users
         self._calls = calls
         self._answered = answered
-        self._cells: dict[ActorRef, ActorRecord] = {}
+        self._records: dict[ActorRef, ActorRecord] = {}
         self._routes: dict[int, Route] = {}
         # The actors, by the number (handle) that the node gave them on this stream. The value is a bare `ActorRef` if
         # the actor has no record yet, or was passivated.
@@ -194,14 +194,14 @@ class Turns:
                 raise StreamError(f"type URL handle {type_handle} is not bound")
             extra = self._extras.get(turn) if self._extras else None
             if extra is not None:
-                if JOB_METADATA in extra.metadata and route.cell.spec.state is None:
+                if JOB_METADATA in extra.metadata and route.record.spec.state is None:
                     # A job may run for days, so it gets its own record and does not block the actor.
-                    route = Route(ActorRecord(route.cell.spec, route.cell.ref, route.cell.user), route.action)
+                    route = Route(ActorRecord(route.record.spec, route.record.ref, route.record.user), route.action)
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
-            if route.cell.is_busy:
+            if route.record.is_busy:
                 deadline = self._now_s() + timeout_ms / 1_000 if timeout_ms else None
-                route.cell.queue.append(Turn(route, turn, type_url, payload, deadline, extra))
+                route.record.queue.append(Turn(route, turn, type_url, payload, deadline, extra))
                 self._running[turn] = None
                 continue
             timeout_s = timeout_ms / 1_000 if timeout_ms else None
@@ -215,27 +215,27 @@ class Turns:
 
     async def finish(self, waiting: Waiting) -> None:
         """Runs a suspended turn to its end in the current task, and then resumes the actor's queue."""
-        cell, turn = waiting.cell, waiting.turn
+        record, turn = waiting.record, waiting.turn
         try:
             result = await resume(waiting)
         except (KeyboardInterrupt, GeneratorExit):
             # `GeneratorExit` means that the whole event loop is ending.
             raise
         except BaseException as error:
-            self._fail(cell, turn, error, waiting.context)
+            self._fail(record, turn, error, waiting.context)
         else:
-            self._answer(cell, turn, waiting.context, result)
+            self._answer(record, turn, waiting.context, result)
         finally:
             self._running.pop(turn, None)
             if waiting.context.steps is not None:
                 self.jobs.discard(turn)
                 self._threaded.discard(turn)
             self._answered()
-        if cell.queue:
+        if record.queue:
             # Use a new task, because this task may have a pending cancellation that was meant for the turn.
-            self.spawn(self._run_queue(cell))
+            self.spawn(self._run_queue(record))
         else:
-            cell.is_busy = False
+            record.is_busy = False
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that `close` waits for."""
@@ -246,8 +246,8 @@ class Turns:
 
     async def close(self) -> None:
         """Cancels the running tasks and waits for them; the stream is gone, so nothing is answered any more."""
-        for cell in self._cells.values():
-            cell.queue.clear()
+        for record in self._records.values():
+            record.queue.clear()
         own = asyncio.current_task()
         tasks = {task for task in (*self._tasks, *self._running.values()) if task is not None and task is not own}
         for task in tasks:
@@ -258,12 +258,12 @@ class Turns:
                 logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late))
         await self._streams.close()
 
-    async def _run_queue(self, cell: ActorRecord) -> None:
+    async def _run_queue(self, record: ActorRecord) -> None:
         """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
-        while cell.queue:
-            item = cell.queue.popleft()
+        while record.queue:
+            item = record.queue.popleft()
             if isinstance(item, StateChange | OpaqueChange):
-                cell.apply(item)
+                record.apply(item)
                 continue
             self._running.pop(item.turn, None)
             left = None if item.deadline is None else item.deadline - self._now_s()
@@ -277,7 +277,7 @@ class Turns:
                 self._arm(item.turn, left)
                 await self.finish(waiting)
                 return
-        cell.is_busy = False
+        record.is_busy = False
         self._answered()
 
     def _begin(
@@ -291,7 +291,7 @@ class Turns:
         timeout_s: float | None,
     ) -> Waiting | None:
         """Calls a handler and steps it once. Returns the turn if it is suspended, or None if it was answered."""
-        cell = route.cell
+        record = route.record
         context: Context[Any] | None = None
         try:
             call = route.action.call
@@ -299,50 +299,50 @@ class Turns:
                 call, arguments = self._streams.step(route, type_url, payload, extra)
             else:
                 arguments = route.bind(type_url, payload)
-            state = cell.state
+            state = record.state
             if state is not None and state.pending:
                 logs.event(
                     log,
                     logging.WARNING,
                     "turn.stray_operations",
-                    actor=cell.spec.name,
+                    actor=record.spec.name,
                     why="state changed outside of a turn",
                 )
                 state.roll_back()
-            context = Context(state, ref=cell.ref, action=route.action.name)
+            context = Context(state, ref=record.ref, action=route.action.name)
             context.shutdown = self.shutdown
-            if cell.opaque is not None:
-                context.state, context.tags = cell.opaque.begin()
-                context.journal = cell.journal()
+            if record.opaque is not None:
+                context.state, context.tags = record.opaque.begin()
+                context.journal = record.journal()
             waiting = ""
             if extra is not None:
                 waiting = _fill(context, extra)
                 if JOB_METADATA in extra.metadata and state is None:
-                    context.steps = Progress(partial(self._tell, turn))
+                    context.steps = Progress(partial(self._report_progress, turn))
                     call = self._as_job(route, call)
                 if tracing.is_on():
-                    call = tracing.traced(call, cell.spec.name, route.action.name, context.metadata)
+                    call = tracing.traced(call, record.spec.name, route.action.name, context.metadata)
             if route.action.is_async or route.takes_steps:
-                context.calls = self._calls_of(cell, turn, context, waiting, timeout_s)
+                context.calls = self._calls_of(record, turn, context, waiting, timeout_s)
             variables = contextvars.copy_context()
-            result = variables.run(call, cell.user, context, *arguments)
+            result = variables.run(call, record.user, context, *arguments)
             if type(result) is types.CoroutineType:
                 try:
                     waits_for = variables.run(result.send, None)
                 except StopIteration as stop:
                     result = stop.value
                 else:
-                    cell.is_busy = True
+                    record.is_busy = True
                     if context.steps is not None:
                         self._job_waits(route, turn)
-                    return Waiting(cell, turn, context, result, waits_for, variables)
-            self._answer(cell, turn, context, result)
+                    return Waiting(record, turn, context, result, waits_for, variables)
+            self._answer(record, turn, context, result)
         except KeyboardInterrupt:
             raise
         except BaseException as error:
             # A handler's exception must end only its turn. That includes `sys.exit` from an argument parser and a panic
             # in an extension module.
-            self._fail(cell, turn, error, context, route.action)
+            self._fail(record, turn, error, context, route.action)
         return None
 
     def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
@@ -356,14 +356,14 @@ class Turns:
         if not (route.action.is_async or route.takes_steps):
             self._threaded.add(turn)
 
-    def _tell(self, turn: int, fraction: float, text: str) -> None:
+    def _report_progress(self, turn: int, fraction: float, text: str) -> None:
         """Reports a job's progress as a fraction and a text."""
         if turn in self._running:
-            self.answers.tell(turn, fraction, text)
+            self.answers.report_progress(turn, fraction, text)
             self._answered()
 
     def _calls_of(
-        self, cell: ActorRecord, turn: int, context: Context[Any], waiting: str, timeout_s: float | None
+        self, record: ActorRecord, turn: int, context: Context[Any], waiting: str, timeout_s: float | None
     ) -> TurnCalls:
         """Returns the object through which a turn calls other actors, with the turn's deadline."""
         if timeout_s is None and context.steps is not None:
@@ -371,59 +371,59 @@ class Turns:
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
         # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
-        waits = turn if self._cells.get(cell.ref) is cell else 0
+        waits = turn if self._records.get(record.ref) is record else 0
         return TurnCalls(self._calls, context, deadline, waits, waiting)
 
-    def _answer(self, cell: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
+    def _answer(self, record: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
         if context.steps is not None and (step := context.steps.end()):
-            self.answers.tell(turn, *step)
+            self.answers.report_progress(turn, *step)
         try:
-            _check_unassigned(cell, context)
+            _check_unassigned(record, context)
             if context.response is not None or isinstance(result, StatusError):
                 is_delegated = context.asks is not None and context.asks.is_delegated
                 result = answered(context.response, result, is_delegated=is_delegated)
-            effects = _effects(cell, turn, context)
-            type_url, payload, mutations = _encode(cell.state, result, effects)
+            effects = _effects(record, turn, context)
+            type_url, payload, mutations = _encode(record.state, result, effects)
             self.answers.add(turn, type_url, payload, mutations, effects)
         except Exception as error:
-            self._fail(cell, turn, error, context)
+            self._fail(record, turn, error, context)
         else:
-            if mutations and cell.state is not None:
-                cell.state.commit()
-            if effects is not None and cell.opaque is not None:
-                cell.opaque.commit()
+            if mutations and record.state is not None:
+                record.state.commit()
+            if effects is not None and record.opaque is not None:
+                record.opaque.commit()
 
     def _fail(
         self,
-        cell: ActorRecord,
+        record: ActorRecord,
         turn: int,
         error: BaseException,
         context: Context[Any] | None = None,
         action: ActionSpec | None = None,
     ) -> None:
         if context is not None and context.steps is not None and (step := context.steps.end()):
-            self.answers.tell(turn, *step)
-        if cell.state is not None:
-            cell.state.roll_back()
-        if cell.opaque is not None:
-            cell.opaque.roll_back()
+            self.answers.report_progress(turn, *step)
+        if record.state is not None:
+            record.state.roll_back()
+        if record.opaque is not None:
+            record.opaque.roll_back()
         item = None if context is None else refused(context.response, error)
         refusal = _refusal(error)
         if item is None:
             is_job = context is not None and context.steps is not None
             if action is None and context is not None:  # invalid arguments fail before the context exists
-                action = cell.spec.actions.get(context.action)
+                action = record.spec.actions.get(context.action)
             traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(action, error)
             self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
         else:
             self.answers.add(turn, *payloads.encode(item), b"")
         now = self._now_s()
         is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((_LEFT,), (STREAM_CLOSED,))
-        is_told = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
-        if not is_told and now - self._logged_at >= _LOG_PERIOD_S:
+        is_expected = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
+        if not is_expected and now - self._logged_at >= _LOG_PERIOD_S:
             # The caller gets the message; the traceback is logged here.
             self._logged_at = now
-            logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=cell.spec.name)
+            logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=record.spec.name)
 
     def _arm(self, turn: int, timeout_s: float | None) -> None:
         """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""
@@ -469,7 +469,7 @@ class Turns:
                 self._type_urls[binding.handle] = binding.type_url
         self._routes.clear()
 
-    def _cell(self, handle: int) -> ActorRecord | ActorRef | None:
+    def _record(self, handle: int) -> ActorRecord | ActorRef | None:
         """Returns the record of the actor with this handle, and creates it if necessary.
 
         Returns the `ActorRef` instead if this host does not declare the actor, and None if the handle is unknown.
@@ -477,89 +477,89 @@ class Turns:
         ref = self._actors.get(handle)
         if not isinstance(ref, ActorRef):
             return ref
-        cell = self._cells.get(ref)
-        if cell is None:
+        record = self._records.get(ref)
+        if record is None:
             spec = self._system.actors.get(ref.parent or ref.name)
             if spec is None:
                 return ref
             # A named actor's object is created once and reused after reconnects. An instance gets its object at its
             # first turn, and loses it with its record.
-            cell = self._cells[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
-        self._actors[handle] = cell
-        return cell
+            record = self._records[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
+        self._actors[handle] = record
+        return record
 
     def _release(self, handle: int) -> None:
         """Passivates an actor: drops the copy of its state, and for a template's instance also its object.
 
         The node sends the full state again before the next turn.
         """
-        cell = self._actors.get(handle)
-        if not isinstance(cell, ActorRecord):
+        record = self._actors.get(handle)
+        if not isinstance(record, ActorRecord):
             return
-        cell.forget()
-        if cell.ref.parent or cell.is_busy:
+        record.forget()
+        if record.ref.parent or record.is_busy:
             # If the actor is busy, the node has given up on its running and queued turns. Drop the record, so that new
             # turns do not wait for the stuck turn.
-            for item in cell.queue:
+            for item in record.queue:
                 if isinstance(item, Turn):
                     self._running.pop(item.turn, None)
-            cell.queue.clear()
-            self._cells.pop(cell.ref, None)
-            self._actors[handle] = cell.ref
+            record.queue.clear()
+            self._records.pop(record.ref, None)
+            self._actors[handle] = record.ref
             for action in self._actions:
                 self._routes.pop(handle << 16 | action, None)
 
     def _find_route(self, turn: int, actor: int, action: int) -> Route | None:
-        cell, name = self._cell(actor), self._actions.get(action)
-        if cell is None or name is None:
+        record, name = self._record(actor), self._actions.get(action)
+        if record is None or name is None:
             raise StreamError(f"actor handle {actor} or action handle {action} is not bound")
-        if isinstance(cell, ActorRef):
-            self.answers.fail(turn, f"this host has no actor {cell.name!r:.64}", unknown_action=True)
+        if isinstance(record, ActorRef):
+            self.answers.fail(turn, f"this host has no actor {record.name!r:.64}", unknown_action=True)
             return None
-        if cell.user is None:
+        if record.user is None:
             try:
-                cell.user = cell.spec.actor_class()
+                record.user = record.spec.actor_class()
             except KeyboardInterrupt:
                 raise
             except BaseException as error:
-                self._fail(cell, turn, error)
+                self._fail(record, turn, error)
                 return None
-        spec = cell.spec.actions.get(name) or cell.spec.folding.get(name)
+        spec = record.spec.actions.get(name) or record.spec.folding.get(name)
         if spec is None:
-            hint = nearest(name, cell.spec.actions)
-            self.answers.fail(turn, f"{cell.spec.name} has no action {name!r:.64}; {hint}", unknown_action=True)
+            hint = nearest(name, record.spec.actions)
+            self.answers.fail(turn, f"{record.spec.name} has no action {name!r:.64}; {hint}", unknown_action=True)
             return None
-        route = self._routes[actor << 16 | action] = Route(cell, spec)
+        route = self._routes[actor << 16 | action] = Route(record, spec)
         return route
 
     def _take_state(self, update: pb.StateUpdate) -> None:
-        cell = self._cell(update.actor)
-        if isinstance(cell, ActorRecord) and cell.opaque is not None and update.WhichOneof("update") == "opaque":
-            self._apply(cell, OpaqueChange(update.opaque))
+        record = self._record(update.actor)
+        if isinstance(record, ActorRecord) and record.opaque is not None and update.WhichOneof("update") == "opaque":
+            self._apply(record, OpaqueChange(update.opaque))
             return
-        if not isinstance(cell, ActorRecord) or cell.state is None:
+        if not isinstance(record, ActorRecord) or record.state is None:
             raise StreamError(f"a state came for actor handle {update.actor}, which has no state of that kind here")
         try:
             if update.WhichOneof("update") == "value":
                 type_name, value = values.plain_from_value(update.value)
-                if type_name != cell.state.type_name:
+                if type_name != record.state.type_name:
                     raise StreamError(
-                        f"expected a {cell.state.type_name} for {cell.spec.name}, got a {type_name!r:.64}"
+                        f"expected a {record.state.type_name} for {record.spec.name}, got a {type_name!r:.64}"
                     )
                 change = StateChange(True, value, (), ())
             else:
                 added = [values.plain_from_data(data) for data in update.set.added]
                 removed = [values.plain_from_data(data) for data in update.set.removed]
                 change = StateChange(False, None, added, removed)
-            self._apply(cell, change)
+            self._apply(record, change)
         except (ValueError, CrdtError) as error:
-            raise StreamError(f"state of {cell.spec.name}: {error}") from None
+            raise StreamError(f"state of {record.spec.name}: {error}") from None
 
-    def _apply(self, cell: ActorRecord, change: StateChange | OpaqueChange) -> None:
-        if cell.is_busy:
-            cell.queue.append(change)
+    def _apply(self, record: ActorRecord, change: StateChange | OpaqueChange) -> None:
+        if record.is_busy:
+            record.queue.append(change)
         else:
-            cell.apply(change)
+            record.apply(change)
 
 
 def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
@@ -577,36 +577,36 @@ def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
     return metadata.pop(WAITING_METADATA, "")
 
 
-def _check_unassigned(cell: ActorRecord, context: Context[Any]) -> None:
+def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:
     """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
 
     Raises:
         TypeError: `ctx.state` was assigned.
     """
-    if cell.opaque is not None or context.state is cell.state:
+    if record.opaque is not None or context.state is record.state:
         return
-    if cell.state is None:
-        raise TypeError(f"ctx.state was assigned, and {cell.spec.name} has no state; declare it with state=")
-    raise TypeError(f"ctx.state was assigned; a state of type {cell.state.type_name} is changed by its methods")
+    if record.state is None:
+        raise TypeError(f"ctx.state was assigned, and {record.spec.name} has no state; declare it with state=")
+    raise TypeError(f"ctx.state was assigned; a state of type {record.state.type_name} is changed by its methods")
 
 
-def _effects(cell: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
+def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
     """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these."""
     workflow = None if context.asks is None else context.asks.workflow
-    journal, opaque = context.journal, cell.opaque
+    journal, opaque = context.journal, record.opaque
     if workflow is None and opaque is None:
         return None
     effects = pb.TurnEffects(turn=turn, workflow=workflow)
     state = None if opaque is None else opaque.change(context.state, context.tags, effects.state)
-    if journal is not None and opaque is not None and cell.spec.appliers:
+    if journal is not None and opaque is not None and record.spec.appliers:
         opaque.check(journal)
     if state is None and workflow is None and (journal is None or journal.is_silent):
         return None
     if context.asks is not None and context.asks.keeps_broadcast:
         effects.keeps_broadcast, effects.answers = True, context.asks.answers
     for event in () if journal is None else journal.emitted:
-        told = effects.events.add(name=event.name).value
-        told.type_url, told.value = event.type_url, event.payload
+        message = effects.events.add(name=event.name).value
+        message.type_url, message.value = event.type_url, event.payload
     if journal is not None and journal.beginning is not None:
         beginning = effects.beginning
         beginning.place, beginning.state.type_url, beginning.state.value = journal.beginning

@@ -220,12 +220,12 @@ class Calls:
             code, outcome = error_code(failure.code), outcome_of(failure.outcome)
             error = error_for(code, failure.message, outcome, failure.refusal)
             is_refused = is_refused_while_draining(error)
-            goes_on = is_refused and leave()
+            is_resent = is_refused and leave()
             if call is None:
                 continue  # the caller stopped waiting, or the failure refers to no particular call
             if is_refused:
                 self._refused_at = min(self._refused_at, call.sent_at)
-            if goes_on:
+            if is_resent:
                 self._unsent[call.id] = call
             else:
                 self._fail(call, error)

@@ -198,7 +198,9 @@ class JobStore:
         if job.label == LEGACY:
             operations.append(records.legacy_target(job))
         is_fresh = self._replica.written(key) is None and self._replica.written(call.key) is None
-        self._replica.apply(Update(key, sized(operations), beside=[(call.key, storing)]), wall_ms=self._kernel.wall_ms)
+        self._replica.apply(
+            Update(key, sized(operations), companions=[(call.key, storing)]), wall_ms=self._kernel.wall_ms
+        )
         if job.is_local and job.is_claimed:
             self.accepted_alone.add(job.id)
         cached = self._written(key, job) if is_fresh else self._read(job.id)
@@ -232,7 +234,7 @@ class JobStore:
         if call is None or failure is None or failure in (records.CANCELLED, records.DROPPED):
             ttl_ms = 0 if call is None else records.number_in(call.about.notes, "ttl_ms")
             companions = [] if call is None else [call.ending]
-            update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, beside=companions)
+            update = Update(key, sized(operations), ttl_ms=ttl_ms or TTL_MS_DEFAULT, companions=companions)
             self._apply(job.id, update, job if self.find(job.id) is record else None)
             return
         about = call.about._replace(notes={**call.about.notes, GENERATION_NOTE: job.generation + 1})
@@ -248,7 +250,7 @@ class JobStore:
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:
             companions = [(submission.call_key, _CLEAR)]
-            self._apply(job.id, Update(records.key_of(job.id), _removals([own]), beside=companions))
+            self._apply(job.id, Update(records.key_of(job.id), _removals([own]), companions=companions))
         elif job.node == self._here and job.run.is_running:
             self.finish(record, job)
         elif job.node == self._here and record.has_call:

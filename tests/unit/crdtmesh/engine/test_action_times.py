@@ -17,7 +17,7 @@ class Bench:
     def run(self, *turns: int, actor: ActorAddress = MILK, took_s: float = 0.0, has_failed: bool = False) -> None:
         columns = TurnColumns()
         columns.turns, columns.actors, columns.actions = [*turns], [actor] * len(turns), ["sell"] * len(turns)
-        self.times.handed_out(columns)
+        self.times.record_starts(columns)
         self.now_s += took_s
         ended = [(turn, "", b"") for turn in turns]
         assert ([] if has_failed else ended) == list(
@@ -60,6 +60,6 @@ def test_tracking_of_unanswered_turns_is_bounded() -> None:
     columns = TurnColumns()
     columns.turns = [*range(OPEN_MAX + 10)]
     columns.actors, columns.actions = [MILK] * len(columns.turns), ["sell"] * len(columns.turns)
-    bench.times.handed_out(columns)
+    bench.times.record_starts(columns)
 
     assert OPEN_MAX == len(bench.times._open)

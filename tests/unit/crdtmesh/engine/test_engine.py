@@ -154,7 +154,7 @@ async def test_other_calls_are_served_while_a_large_update_is_offloaded(
 
     assert [(1, STATE_CHANGED, b"5")] == bench.replies
     await worked_out
-    assert isinstance(update.worked_out, OffloadedUpdate)
+    assert isinstance(update.precomputed, OffloadedUpdate)
     bench.engine.close()
 
 

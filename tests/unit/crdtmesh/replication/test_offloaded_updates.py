@@ -24,11 +24,11 @@ LONG = (Operation("set", (["l"], tuple(range(6_000)))),)
 
 def begun(mesh: Mesh, update: Update) -> Update:
     """Returns a large update whose offloaded work is done."""
-    long = mesh["a"].replica.begin_long(update, wall_ms=mesh.wall_ms)
+    long = mesh["a"].replica.begin_offloaded(update, wall_ms=mesh.wall_ms)
     assert long is not None
     long.work()
     long.use()
-    assert long is update.worked_out
+    assert long is update.precomputed
     return update
 
 
@@ -125,7 +125,7 @@ def test_small_operation_is_offloaded_if_it_removes_much() -> None:
     mesh.update("a", LIST, *(add(f"{number:04}" * 10) for number in range(1_500)))
 
     def takes_long(key: EntryKey, name: str, *arguments: Any) -> bool:
-        return mesh["a"].replica.takes_long([(key, [Operation(name, arguments)])])
+        return mesh["a"].replica.should_offload([(key, [Operation(name, arguments)])])
 
     assert takes_long(DOCUMENT, "set", ["by"], "me")  # the first update has to look up its path
     mesh.update("a", DOCUMENT, Operation("set", (["by"], "you")))
@@ -163,7 +163,7 @@ def test_large_entry_is_measured_by_a_row_encoded_in_a_thread() -> None:
     row.work()
     row.use()
     assert [] == replica.unmeasured(update)
-    assert replica.begin_long(update, wall_ms=mesh.wall_ms) is not None
+    assert replica.begin_offloaded(update, wall_ms=mesh.wall_ms) is not None
     found = replica.read(LIST)
     assert found is not None
     assert len(row.data) + size_of(ELEMENTS) == found.size_bytes
@@ -191,7 +191,9 @@ def test_abandoned_large_updates_do_not_use_up_the_system_limit() -> None:
     replica = Mesh("a")["a"].replica
     replica._updates._untouched_max = 8  # replaces UNTOUCHED_MAX
     for number in range(9):
-        assert replica.begin_long(Update(LIST._replace(system=f"typo {number}"), ELEMENTS[:1]), wall_ms=1) is not None
+        assert (
+            replica.begin_offloaded(Update(LIST._replace(system=f"typo {number}"), ELEMENTS[:1]), wall_ms=1) is not None
+        )
 
     assert ["typo 8"] == replica.systems()
 
@@ -214,7 +216,7 @@ def test_clock_advances_after_a_large_update_although_the_time_was_set_back() ->
 def test_offloaded_work_is_freed_together_with_its_update() -> None:
     mesh = Mesh("a")
     update = begun(mesh, Update(DOCUMENT, LONG))
-    work = weakref.ref(update.worked_out)
+    work = weakref.ref(update.precomputed)
     mesh["a"].replica.apply(update, wall_ms=mesh.wall_ms)
     del update
 

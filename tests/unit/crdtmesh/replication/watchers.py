@@ -26,7 +26,7 @@ class Reader:
     events: list[WatchEvent] = field(default_factory=list)
 
     def receive(self, batch: WatchBatch, token: str) -> None:
-        batch = batch.told()
+        batch = batch.resolved()
         if batch.begins is not None:
             self.shown.clear()
             self.reasons.append(batch.begins)

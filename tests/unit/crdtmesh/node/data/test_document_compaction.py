@@ -194,11 +194,11 @@ async def test_long_document_is_rewritten_in_a_thread() -> None:
     replica, worked_out = mesh["a"].replica, asyncio.Event()
 
     async def precompute(update: Any) -> None:
-        long = replica.begin_long(update, wall_ms=mesh.wall_ms)
+        long = replica.begin_offloaded(update, wall_ms=mesh.wall_ms)
         assert long is not None
         long.work()
         worked_out.set()
-        update.worked_out = long
+        update.precomputed = long
 
     timers: list[Callable[[], None]] = []
     rewriting = DocumentCompaction(

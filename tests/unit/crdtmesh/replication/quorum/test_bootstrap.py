@@ -110,8 +110,8 @@ def test_yielding_ends_in_flight_writes_and_invalidates_running_turns() -> None:
     replica = mesh["a"].replica
     run = mesh.update("a", SEAT, agreed("bert")).event
     replica.acknowledge("write", SEAT, run, level=MAJORITY, timeout_ns=10**9, now_ns=mesh.now_ns, ballots={SEAT: LATER})
-    view = replica.snapshot(SEAT, is_agreed=True)
-    empty = replica.snapshot(SEAT._replace(key="door"), is_agreed=True)
+    view = replica.snapshot(SEAT, is_linearizable=True)
+    empty = replica.snapshot(SEAT._replace(key="door"), is_linearizable=True)
 
     replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms)
     mesh.drain()

@@ -5,17 +5,17 @@ import pytest
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
-from crdtmesh.replication.state.durable_calls import beside
+from crdtmesh.replication.state.durable_calls import outbox_call_key
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import STOCK, Mesh, increment
 
-CALL = beside(STOCK, "call")
+CALL = outbox_call_key(STOCK, "call")
 
 
 def test_state_and_outbox_calls_of_a_turn_are_one_event() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
-    update = Update(STOCK, [increment()], beside=[(CALL, [Operation("set", ("ring",))])])
+    update = Update(STOCK, [increment()], companions=[(CALL, [Operation("set", ("ring",))])])
     run = replica.apply(update, wall_ms=mesh.wall_ms).event
     assert run is not None
     assert 2 == run.last - run.first + 1
@@ -26,8 +26,10 @@ def test_state_and_outbox_calls_of_a_turn_are_one_event() -> None:
 def test_oversized_outbox_calls_reject_the_whole_event() -> None:
     mesh = Mesh("a")
     replica = mesh["a"].replica
-    left = [(beside(STOCK, name), [Operation("set", (bytes(ENTRY_BYTES_MAX // 2),))]) for name in ("one", "two")]
+    left = [
+        (outbox_call_key(STOCK, name), [Operation("set", (bytes(ENTRY_BYTES_MAX // 2),))]) for name in ("one", "two")
+    ]
     with pytest.raises(LimitExceeded, match="split it"):
-        replica.apply(Update(STOCK, [increment()], beside=left), wall_ms=mesh.wall_ms)
+        replica.apply(Update(STOCK, [increment()], companions=left), wall_ms=mesh.wall_ms)
     assert replica.read(STOCK) is None
     assert [] == list(replica.kept_calls())

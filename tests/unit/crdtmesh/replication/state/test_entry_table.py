@@ -42,9 +42,9 @@ def test_number_of_a_dropped_entry_is_reused_only_after_settle() -> None:
 def test_recreated_entry_that_is_taken_back_counts_as_dropped_again() -> None:
     table = EntryTable("shop", ReplicaTable())
     table.drop(make(table, "milk"))
-    table.take_back(make(table, "milk"))
+    table.drop_unused(make(table, "milk"))
     assert ([0], []) == (table.dropped, table.returned)
-    table.take_back(make(table, "eggs"))
+    table.drop_unused(make(table, "eggs"))
     assert 1 == make(table, "bread").number
 
 

@@ -9,7 +9,7 @@ from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.errors import LimitExceeded, TtlInvalid
 from crdtmesh.replication.options import KEY_BYTES_MAX, TTL_MS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import Changed, EntryKey
-from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, NO_EXPIRY_MS, TAKEOVER_MS, cell_of
+from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, NO_EXPIRY_MS, TAKEOVER_MS, expiry_key
 from crdtmesh.replication.update import Update
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment
 
@@ -455,7 +455,7 @@ def test_expiry_entry_is_hidden_from_users() -> None:
     mesh = connected("a")
     put(mesh, "a", "milk", 10)
     assert [LIST] == [view.key for view in mesh["a"].replica.entries("shop")]
-    assert mesh["a"].replica.shard_of(LIST) == mesh["a"].replica.shard_of(cell_of(LIST))
+    assert mesh["a"].replica.shard_of(LIST) == mesh["a"].replica.shard_of(expiry_key(LIST))
 
 
 def test_removing_an_expired_entry_keeps_other_types_under_its_key() -> None:
@@ -491,5 +491,5 @@ def test_refused_update_with_a_ttl_leaves_neither_an_entry_nor_an_expiry() -> No
     key = LIST._replace(type_name="PNCounter")
     with pytest.raises(InvalidOperation):
         mesh["a"].replica.apply(Update(key, [increment(), add("milk")], ttl_ms=1_000), wall_ms=mesh.wall_ms)
-    assert [] == [entry.key for entry in mesh.shard("a", LIST).entries if entry.key in (key, cell_of(key))]
+    assert [] == [entry.key for entry in mesh.shard("a", LIST).entries if entry.key in (key, expiry_key(key))]
     assert mesh["a"].replica.expires_ms(key) is None

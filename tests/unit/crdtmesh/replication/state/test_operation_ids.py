@@ -18,7 +18,7 @@ from crdtmesh.replication.state.operation_ids import (
     OPERATION_ID_MS,
     OPERATION_IDS_PER_KEY_MAX,
     PRUNE_EVERY,
-    beside,
+    ids_key,
 )
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import UpdateResult
@@ -103,7 +103,7 @@ def test_expired_ids_are_removed_even_if_their_key_is_never_updated_again(is_res
     mesh.settle()
     mesh.advance(20)
     mesh.settle()
-    assert [None] * 3 == mesh.values(beside(STOCK))
+    assert [None] * 3 == mesh.values(ids_key(STOCK))
     assert once(mesh, "c", "y").event is not None
 
 
@@ -152,7 +152,7 @@ def test_ids_of_a_key_are_bounded() -> None:
     count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     for number in range(count + 5):
         once(mesh, "a", f"{number}", after_ms=number)
-        kept = mesh.value("a", beside(STOCK))
+        kept = mesh.value("a", ids_key(STOCK))
         assert isinstance(kept, tuple)
         assert min(number + 1, OPERATION_IDS_PER_KEY_MAX) <= len(kept) <= count
     assert once(mesh, "a", f"{5 + PRUNE_EVERY}", after_ms=count).event is None, "fewer came after it"
@@ -161,7 +161,7 @@ def test_ids_of_a_key_are_bounded() -> None:
 
 def test_cost_of_an_update_does_not_grow_with_the_stored_ids(monkeypatch: pytest.MonkeyPatch) -> None:
     mesh = Mesh("a")
-    mesh.update("a", beside(STOCK), *(add((f"{number}", mesh.wall_ms + 1)) for number in range(PRUNE_EVERY + 1)))
+    mesh.update("a", ids_key(STOCK), *(add((f"{number}", mesh.wall_ms + 1)) for number in range(PRUNE_EVERY + 1)))
 
     def read_out(_: object) -> NoReturn:
         raise AssertionError("all ids are read out")
@@ -183,7 +183,7 @@ def test_ids_are_in_the_shard_of_their_key_and_hidden_from_listings() -> None:
     mesh = Mesh("a")
     for number in range(50):
         key = EntryKey("shop", f"key-{number}", "ORSet")
-        assert mesh["a"].replica.shard_of(key) == mesh["a"].replica.shard_of(beside(key))
+        assert mesh["a"].replica.shard_of(key) == mesh["a"].replica.shard_of(ids_key(key))
     mesh["a"].replica.apply(Update(LIST, [add(1)], operation_id="x"), wall_ms=0)
     assert [LIST] == [view.key for view in mesh["a"].replica.entries("shop")]
 
@@ -200,10 +200,10 @@ def test_ids_merged_from_many_nodes_block_no_update_and_are_pruned() -> None:
     mesh = Mesh("a")
     until_ms = mesh.wall_ms + OPERATION_ID_MS
     for part in range(3):
-        mesh.update("a", beside(STOCK), *(add((f"{part}.{number}", until_ms)) for number in range(2_000)))
+        mesh.update("a", ids_key(STOCK), *(add((f"{part}.{number}", until_ms)) for number in range(2_000)))
     for number in range(50):
         once(mesh, "a", f"{number}")
-    kept = mesh.value("a", beside(STOCK))
+    kept = mesh.value("a", ids_key(STOCK))
     assert isinstance(kept, tuple)
     assert OPERATION_IDS_PER_KEY_MAX <= len(kept) <= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
     assert 50 == mesh.value("a", STOCK)

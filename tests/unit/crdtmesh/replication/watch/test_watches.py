@@ -60,15 +60,15 @@ def test_large_entry_is_compared_only_when_its_event_is_resolved() -> None:
     desk.update(LIST, add("one more"))
     desk.sync()
     [batch] = watch.queue
-    assert not batch.is_told
-    [event] = batch.told().events
+    assert not batch.is_resolved
+    [event] = batch.resolved().events
     assert SetDifference(("one more",), ()) == event.difference
 
     desk.read_all(watch, reader)
     desk.update(LIST, add("one more"))  # a new dot, but the same value
     desk.sync()
     [batch] = watch.queue
-    assert batch.told().says_nothing
+    assert batch.resolved().is_empty
 
 
 def test_a_key_without_state_is_absent_and_its_first_state_is_a_change_from_nothing() -> None:
@@ -511,7 +511,7 @@ def test_latest_only_reader_gets_whole_values_and_the_node_stores_none() -> None
     def read() -> None:
         desk.sync()
         while watch.queue:
-            latest.extend((event.kind, event.key, event.new, event.old) for event in watch.queue[0].told().events)
+            latest.extend((event.kind, event.key, event.new, event.old) for event in watch.queue[0].resolved().events)
             desk.watches.advance(watch)
             desk.sync()
 

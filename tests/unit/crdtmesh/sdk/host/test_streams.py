@@ -85,7 +85,7 @@ async def turn(streams: Streams, where: Route, text: str, argument: Any = None) 
     where = streams.route(where, extra)
     call, arguments = streams.step(where, *payloads.encode(argument), extra)
     context: Context = Context(None)
-    return await call(where.cell.user, context, *arguments) or pb.StreamItem(), context
+    return await call(where.record.user, context, *arguments) or pb.StreamItem(), context
 
 
 async def step(streams: Streams, text: str, argument: int | None = None) -> Any:
@@ -219,7 +219,7 @@ async def test_a_call_without_a_stream_is_one_request() -> None:
     where = route("desk", "add", Desk())
     call, arguments = Streams().step(where, *payloads.encode(7), None)
 
-    assert 7 == await call(where.cell.user, Context(None), *arguments)
+    assert 7 == await call(where.record.user, Context(None), *arguments)
 
 
 def test_a_timer_has_no_reader_for_a_stream() -> None:

@@ -385,7 +385,7 @@ def test_owner_adopts_the_outcome_of_an_isolated_node_that_has_cleared_the_call(
     cluster.submit("a", delay_ms=60_000)
     cluster.run(0)
     job = cluster.job("b")._replace(label="submitted:b", node="b", ending=("text", b"isolated"), is_final=True)
-    update = Update(records.key_of("j1"), records.operations(job), beside=[(job.call_key, [Operation("clear")])])
+    update = Update(records.key_of("j1"), records.operations(job), companions=[(job.call_key, [Operation("clear")])])
     cluster["b"].replica.apply(update, wall_ms=cluster["b"].wall_ms)
     cluster.run(0)
     assert {b"isolated"} == cluster.outcomes()
