@@ -196,6 +196,8 @@ def in_c(files: list[str], scratch: str) -> list[Any]:
     except BaseException:
         print(remarks.getvalue(), file=sys.stderr)
         raise
+    check = [sys.executable, Path(__file__).with_name("compiled_check.py"), Path(scratch, "ops.txt")]
+    subprocess.run(check, check=True)  # noqa: S603  # a script of this project
     for extension in extensions:
         extension.extra_compile_args.append("-w")  # the C is not ours
         extension.sources = gathered(extension.sources, Path(scratch))

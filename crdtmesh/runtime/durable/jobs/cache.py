@@ -115,9 +115,10 @@ class JobCache:
     def call(self, job: str, key: EntryKey) -> ScheduledCall | None:
         """Returns a job's call under a key if it is cached and valid."""
         cached = self._calls.get(job)
-        return (
-            cached[1] if cached is not None and cached[0].key == key and cached[0].is_current(self._replica) else None
-        )
+        if cached is None:
+            return None
+        entry, call = cached
+        return call if entry.key == key and entry.is_current(self._replica) else None
 
     def put_call(self, job: str, entry: Observed, call: ScheduledCall) -> None:
         """Caches a job's call, unless it is large."""
