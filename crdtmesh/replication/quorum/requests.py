@@ -114,7 +114,7 @@ class Batch:
     def unreachable(self, voters: frozenset[str], kernel: Kernel) -> int:
         """Returns how many voters are unreachable and have not confirmed. Returns 0 before `patient_until_ns`.
 
-        These voters are given up on when deciding whether a write was preempted. Suppose that one of seven voters is
+        These voters are left out when deciding whether a write was preempted. Suppose that one of seven voters is
         gone permanently, three confirm, and three have promised a higher ballot that is never used. If the write waited
         for the seventh voter, the entry could never be read again.
         """

@@ -304,7 +304,7 @@ class NodeStatus:
 class EntryWriter:
     """What a node knows about one writer of an entry.
 
-    A writer is a replica id, which a node draws anew at each start. A dot is the sequence number of one of its changes.
+    A writer is a replica id, and a node has a new one after each start. A dot numbers one of its changes.
 
     Attributes:
         replica_id: in hex.

@@ -498,7 +498,7 @@ class Turns:
             return
         record.forget()
         if record.ref.parent or record.is_busy:
-            # If the actor is busy, the node has given up on its running and queued turns. Drop the record, so that new
+            # If the actor is busy, the node has abandoned its running and queued turns. Drop the record, so that new
             # turns do not wait for the stuck turn.
             for item in record.queue:
                 if isinstance(item, Turn):
