@@ -198,7 +198,7 @@ class Announcements:
         ]
 
     def actors(self, own: Offers) -> list[tuple[ActorOffer, list[str]]]:
-        """Every actor that a live node offers, with the names of those nodes."""
+        """Returns each actor that has a host on a live node, with those nodes' names. `own` has this node's actors."""
         found: dict[ActorAddress, tuple[ActorOffer, list[str]]] = {}
         for node, offers in sorted({**self.offers(), self._node: own}.items()):
             for offer in offers:

@@ -45,7 +45,10 @@ def is_final(failure: CallFailure) -> bool:
 
 
 def for_caller(failure: CallFailure) -> CallFailure:
-    """Returns a failure as callers see it: without the `as_final` mark, and with the refusal in its own field."""
+    """Converts a failure to the form that callers see.
+
+    The internal "do not retry" marker is removed, and a refusal moves from the message to its own field.
+    """
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))
     message, separator, refusal = failure.message.rpartition(_SEPARATOR)

@@ -135,7 +135,7 @@ class Attempts:
         return self._pauses[0][0] if self._pauses else None
 
     def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:
-        """Checks up to `most` tasks, round-robin, and forgets the tasks that another node has ended."""
+        """Checks up to `most` failure records, round-robin, and drops those whose task another node has ended."""
         for _ in range(min(most, len(self._failures))):
             key = next(iter(self._failures))
             self._failures.move_to_end(key)

@@ -20,7 +20,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.durable_calls import turn_name
 
 CRON_MARK: Final = f"{SEPARATOR}cron{SEPARATOR}"
-"""Separates the key of an actor's state from the name of a schedule or the number of a bucket."""
+"""Follows an actor's key in the keys of its cron schedules, and of the registers with their progress (buckets)."""
 
 CRON_BUCKETS: Final = 64
 """How many registers hold the progress of the cron schedules of one actor or template.
@@ -50,24 +50,24 @@ NO_PROGRESS: Final = CronProgress()
 
 
 def actor_of(key: EntryKey) -> ActorAddress:
-    """Returns the actor of the schedule or bucket with this key."""
+    """Returns the actor that a cron entry belongs to. The entry is a schedule, or a register of schedules' progress."""
     return address_of(key.system, key.key.partition(CRON_MARK)[0])
 
 
 def name_in_bucket(schedule: EntryKey) -> bytes:
-    """Returns the hash under which a bucket stores a schedule's progress."""
+    """Returns the hash that identifies a schedule within the register that holds its progress (its bucket)."""
     return blake2b(schedule.key.encode(), digest_size=_NAME_BYTES).digest()
 
 
 def bucket_of(schedule: EntryKey) -> EntryKey:
-    """Returns the key of the bucket that holds a schedule's progress."""
+    """Returns the key of the register that holds a schedule's progress. Many schedules share such a *bucket*."""
     number = name_in_bucket(schedule)[0] % CRON_BUCKETS
     declared = state_key(declared_as(actor_of(schedule)))
     return EntryKey(schedule.system, f"{declared}{CRON_MARK}{number:0{_NUMBER_DIGITS}x}", OPAQUE_TYPE)
 
 
 def is_bucket(key: EntryKey) -> bool:
-    """Whether an entry under CRON_MARK is a bucket rather than a schedule."""
+    """Whether a cron entry holds the progress of many schedules (a bucket), and not the definition of one schedule."""
     return len(key.key.rpartition(SEPARATOR)[2]) == _NUMBER_DIGITS
 
 
@@ -93,5 +93,5 @@ def read_bucket(value: object) -> dict[bytes, CronProgress]:
 
 
 def encode_bucket(taken: Mapping[bytes, CronProgress]) -> bytes:
-    """Returns the stored value of a bucket."""
+    """Encodes the progress of a bucket's schedules, given by `name_in_bucket`, as fixed-size records."""
     return b"".join([_RECORD.pack(name, *each) for name, each in taken.items()])

@@ -114,7 +114,7 @@ class _Bucket:
 
 
 def is_cron(key: EntryKey) -> bool:
-    """Whether an entry is a schedule or a bucket. Complexity: O(1) for entries of other types."""
+    """Whether an entry is a cron schedule, or a register with the progress of schedules (a bucket)."""
     return key.type_name == OPAQUE_TYPE and CRON_MARK in key.key
 
 
@@ -180,7 +180,7 @@ class CronSchedules:
     # --- changes
 
     def changed(self, key: EntryKey) -> None:
-        """Handles a change of a schedule or a bucket, made by any node."""
+        """Updates the due times after any node has changed a schedule, or a register with schedules' progress."""
         value, calls = self._stored(key)
         if is_bucket(key):
             self._bucket_changed(key, read_bucket(value))

@@ -64,7 +64,10 @@ class OutboxRelay:
                 self._replies.in_doubt.append(turn)
 
     def _move(self, activation: Activation, names: set[str]) -> bool:
-        """Moves these calls to companion entries. Returns False if the activation was preempted or a write failed."""
+        """Moves the named outbox calls from an activation's state to entries of their own.
+
+        Returns False if another activation has taken over the state, or if a write failed.
+        """
         assert activation.key is not None
         entry = self._kernel.replica.written(activation.key)
         lineage = opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)

@@ -84,7 +84,7 @@ class GapTotal(NamedTuple):
 
 
 def gaps_key(actor: ActorAddress) -> EntryKey:
-    """Returns the entry of a projection's gaps."""
+    """Returns the key of the entry that lists the events that a projection has missed."""
     return EntryKey(actor.system, f"{state_key(actor)}{GAPS_MARK}", MAP_TYPE)
 
 
@@ -99,7 +99,7 @@ def _gap_of(kept: Any) -> Gap | None:
 
 
 class Gaps:
-    """The gaps of all projections.
+    """Records, for all projections, the ranges of events that they have missed (*gaps*).
 
     Attributes:
         by_actor: the gaps of each projection, keyed by the ids that operators see.
@@ -114,7 +114,7 @@ class Gaps:
             self.changed(key)
 
     def changed(self, key: EntryKey) -> None:
-        """Reloads a projection's gaps if this companion entry holds them."""
+        """Reloads the list of events that a projection has missed, if this changed entry holds such a list."""
         if not key.key.endswith(GAPS_MARK):
             return
         entry = self._replica.read(key)
@@ -123,7 +123,7 @@ class Gaps:
         self.by_actor[owner_of(key)] = {name: gap for name, each in items if (gap := _gap_of(each)) is not None}
 
     def events_lost(self, lost: EventsLost, now_ns: int = 0) -> None:
-        """Records a gap for each projection that has not applied the events that are about to be removed."""
+        """Records events that are about to be deleted as missed, for each projection that has not applied them."""
         del now_ns
         cause = DELETED if lost.is_deleted else TRUNCATED
         for following in self._tracks.following(lost.state):
@@ -150,7 +150,7 @@ class Gaps:
             self._store(following.actor, name, gap)
 
     def applied(self, following: ProjectionSource, source: EntryKey, life: int, first: int, last: int) -> None:
-        """Removes events from a projection's gaps, because it has applied them after all."""
+        """Stops listing these events as missed, because they were in flight and the projection has applied them."""
         gaps = self.by_actor.get(following.actor)
         for cause in (DELETED, TRUNCATED) if gaps else ():
             name = _id(following, source.key, life, cause)
@@ -188,7 +188,7 @@ class Gaps:
         return list(found.values())
 
     def find(self, name: str) -> ActorAddress | None:
-        """Returns the projection that has a gap with this id."""
+        """Returns the projection whose range of missed events has this id; None if there is none."""
         for actor, gaps in self.by_actor.items():
             if name in gaps:
                 return actor

@@ -113,7 +113,7 @@ class LagMeter:
         self._backlogs: dict[ProjectionSource, _Backlog] = {}
 
     def changed(self, key: EntryKey) -> None:
-        """If this entry is the state of a source, marks that source to be measured."""
+        """If a changed entry is the state of an actor that projections follow, queues that actor for `measure`."""
         if self._backlogs and SEPARATOR not in key.key:
             for following in self._tracks.following(key):
                 if (backlog := self._backlogs.get(following)) is not None:

@@ -189,7 +189,10 @@ class ProjectionSources:
                 self._by_source.setdefault((actor.system, following.follow.source), []).append(following)
 
     def changed(self, key: EntryKey) -> bool:
-        """Handles a change of an opaque state or a companion entry. Returns True if it has made something due."""
+        """Handles a changed entry that may concern projections, such as the state of an actor that they follow.
+
+        Returns True if it has scheduled work, so that the caller must re-arm the scheduler's timer.
+        """
         if key.key.endswith(TRACKS_MARK):
             self.tracks.read(owner_of(key))
         for observer in self.observers:

@@ -24,7 +24,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow, Handler
 from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
 
 FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
-"""Separates the key of a projection's state from the name of a companion entry: tracks, gaps or a start time."""
+"""Follows a projection's key in the keys of its bookkeeping: its handlers, missed events and start times."""
 
 TRACKS_MARK: Final = f"{FOLLOWS_MARK}tracks"
 MAP_TYPE: Final = "LWWMap"
@@ -148,7 +148,7 @@ class Tracks:
             self.read(owner_of(key))
 
     def read(self, actor: ActorAddress) -> list[Track]:
-        """Reads a projection's tracks from the replica, and updates the index."""
+        """Reads the stored identities of a projection's handlers from the replica, and updates the index."""
         entry = self._replica.read(tracks_key(actor))
         kept = None if entry is None else entry.value()
         found = [_track_of(kept[name]) for name in sorted(kept)] if isinstance(kept, Mapping) else []

@@ -210,7 +210,7 @@ class Scheduler:
     # --- changed entries
 
     def followed_changed(self, key: EntryKey) -> None:
-        """Handles a change of a state or a companion entry, whose events a projection may consume."""
+        """Notifies the projections that a state or one of its hidden entries has changed, and may have new events."""
         if self.projections.sources.changed(key):
             self._arm()
 

@@ -72,7 +72,10 @@ class Channels:
             yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
 
     def groups(self, system: str, topic: str, action: str = "") -> list[Group]:
-        """Returns the consumer groups that a durable message is stored for. An `action` overrides their actions."""
+        """Returns the subscribers (consumer groups) that each get a copy of a durable message on this topic.
+
+        If the publisher has named an `action`, it replaces each subscriber's own action.
+        """
         version = self.durable.version + self._of_instances.version + self._former.version
         if version != self._groups_version or len(self._groups) >= _CACHED_TOPICS_MAX:
             self._groups, self._groups_version = {}, version

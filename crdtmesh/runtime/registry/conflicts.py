@@ -21,7 +21,7 @@ Conflict = tuple[ActorAddress, str]
 
 
 class Conflicts:
-    """Checks the definitions of local hosts against each other and against the offers of other nodes."""
+    """Detects that a local host declares an actor differently from another host, on this or another node."""
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
         self._kernel = kernel

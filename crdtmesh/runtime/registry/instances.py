@@ -104,7 +104,7 @@ class Instances:
         return None if offer is None else offer.kind
 
     def has_state(self, address: ActorAddress) -> bool:
-        """Returns True if a local definition or another node's offer declares the actor as stateful."""
+        """Whether an actor has a state, by its local definition or else by another node's announcement."""
         named = declared_as(address)
         offer = self.hosts.definition(named) or self.remote_offers.offer(named)
         return offer is not None and offer.state is not StateKind.NONE

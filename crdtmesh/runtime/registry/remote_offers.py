@@ -37,7 +37,7 @@ class RemoteOffers:
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
     def replace(self, offers: Mapping[str, Offers]) -> None:
-        """Replaces the offers of all other live nodes, given by node name. Complexity: O(offers)."""
+        """Replaces the lists of actors that the other live nodes host, given by node name. Complexity: O(actors)."""
         self._live, self._by_node = frozenset(offers), offers
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers, self._by_actor, self._consumers = {}, {}, {}
@@ -55,7 +55,7 @@ class RemoteOffers:
         return self._nodes.get(declared_as(address), ())
 
     def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
-        """Returns each other live node's offer of an actor, by node name."""
+        """Returns how each other live node that hosts an actor describes it, by node name."""
         return self._by_actor.get(declared_as(address), {})
 
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
@@ -77,7 +77,7 @@ class RemoteOffers:
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
-        """Returns one remote offer of an actor, from the node whose name sorts first; None if there is no offer."""
+        """Returns an actor's description from the first other node, by name, that hosts it; None if no other does."""
         return self._offers.get(declared_as(address))
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:

@@ -321,7 +321,7 @@ class Router:
         return self.refuses_unknown(turn, address)
 
     def _is_view(self, turn: Turn, address: ActorAddress) -> bool:
-        """Returns True if a turn calls a view. As in Spawn, an action of the same name takes precedence."""
+        """Whether a turn calls a projection's SQL view. As in Spawn, an action of the same name takes precedence."""
         table, extra = self._kernel.view_tables.get(address), turn.call[6]
         if table is None or turn.call[2] not in table.views or (extra is not None and extra.scheduled_ms):
             return False
@@ -389,7 +389,11 @@ class Router:
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
 
     def _where(self, turn: Turn, definition: ActorDefinition | None, *, has_local_host: bool, is_active: bool) -> Place:
-        """Returns a turn's target. A call from a peer is never forwarded, because either node's view may be stale."""
+        """Returns where a turn should run: here, at a peer, or nowhere for now.
+
+        A call from a peer is never forwarded again. If the two nodes disagree about the actor's owner, either may be
+        wrong, and the call could circle between them.
+        """
         address = turn.call[1]
         offering = self._remote_offers.nodes(address)
         offer = definition or self._remote_offers.offer(address)

@@ -69,7 +69,7 @@ class Unplaced:
         return turns
 
     def hurry(self, now_ns: int) -> None:
-        """Makes all waiting calls due now, because a target or the awaited rights may have become available."""
+        """Makes all waiting calls due for another attempt now, because what they wait for may have become available."""
         self._waiting = sorted((now_ns, number) for _, number in self._waiting)
         self._timers.arm_by(TimedTask.RETRY, now_ns)
 

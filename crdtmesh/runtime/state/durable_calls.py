@@ -95,7 +95,7 @@ class CallDetails(NamedTuple):
 NOTHING: Final = CallDetails()
 
 ANSWERS: Final = "answers"
-"""The key in `CallDetails.notes` for a message's reply action, which receives the subscriber's result."""
+"""The key in a message's `CallDetails.notes` that names the publisher's action for the subscriber's result."""
 
 
 class DurableCall(NamedTuple):

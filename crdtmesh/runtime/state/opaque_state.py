@@ -123,7 +123,7 @@ def is_state(value: Any) -> bool:
 
 
 def lineage_of(value: Any) -> Lineage:
-    """Returns the lineage that is embedded in a register's value, or NO_LINEAGE if there is none."""
+    """Returns the bookkeeping in a stored state (write stamps, operation ids, outbox); NO_LINEAGE if it has none."""
     match value:
         case [str(), bytes(), Mapping() as tags]:
             stamps, operations = tags.get(STAMPS_TAG, b""), tags.get(OPERATIONS_TAG, b"")
@@ -146,7 +146,7 @@ def _calls(kept: Any) -> tuple[DurableCall, ...]:
 
 
 def lineage_in(store: RegisterStore) -> Lineage:
-    """Returns the lineage of a register's winning value."""
+    """Returns the bookkeeping (`Lineage`) that is embedded in the winner among a register's concurrent values."""
     return lineage_of(current_state(store))
 
 

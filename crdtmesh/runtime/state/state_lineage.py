@@ -80,7 +80,7 @@ class Lineage(NamedTuple):
 
     @property
     def stamp(self) -> bytes:
-        """The value's own stamp. Of two concurrent values, the greater stamp wins."""
+        """The ballot and number of the write that produced this value. Of two concurrent values, the greater wins."""
         return self.stamps[:_STAMP_BYTES]
 
     @property
@@ -94,7 +94,10 @@ class Lineage(NamedTuple):
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
     def written(self, new: bytes) -> "Lineage":
-        """Returns the lineage of the next value, whose stamp is `new`."""
+        """Returns the lineage after a write with the stamp `new`.
+
+        Under the same ballot, `new` replaces the first stamp. Under a new ballot, it is put in front of the others.
+        """
         is_same = self.stamps[:BALLOT_BYTES] == new[:BALLOT_BYTES]
         earlier = self.stamps[_STAMP_BYTES:] if is_same else self.stamps[: _STAMP_BYTES * (_STAMPS_MAX - 1)]
         return Lineage(
@@ -116,7 +119,10 @@ class Lineage(NamedTuple):
         return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
 
     def includes(self, write: bytes) -> bool | None:
-        """Whether the value builds on the write with this stamp; None if the lineage does not reach back that far."""
+        """Whether an earlier write, given by its stamp, is among the writes that led to this value.
+
+        Returns None if that write is older than all the activations that the lineage remembers.
+        """
         for start in range(0, len(self.stamps), _STAMP_BYTES):
             later = self.stamps[start : start + _STAMP_BYTES]
             if later[:BALLOT_BYTES] <= write[:BALLOT_BYTES]:

@@ -76,7 +76,7 @@ def may_truncate(kernel: Kernel) -> bool:
 
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
-    """Returns an activation's archiving progress for the history generation `life`, creating it if needed."""
+    """Returns an activation's progress in archiving its history. It starts again if the generation `life` is new."""
     archive = activation.archive
     if archive is None or archive.life != life:
         archive = activation.archive = ArchiveProgress(life)
@@ -223,7 +223,7 @@ def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
 
 
 def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-    """Returns the lineage with an event for a change that did not come from one of the actor's actions."""
+    """Appends a history event to a state's lineage for a change that bypassed the handlers, such as `State.Update`."""
     progress_of(kernel, activation, lineage.events.life)
     caller, ballot = kernel.name_of(turn), activation.claim.ballot
     return recorded(lineage, (UPDATED, "", b""), (), caller=caller, ballot=ballot, wall_ms=history_time_ms(kernel))

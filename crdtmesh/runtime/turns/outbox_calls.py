@@ -61,7 +61,7 @@ class Publisher(Protocol):
         """Returns why a message cannot be accepted now, or None if it can."""
 
     def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterable[DurableCall]:
-        """Returns one call for each consumer group, to be stored in the shard of `state`."""
+        """Returns a durable message as one outbox call for each subscriber, to be stored in the shard of `state`."""
 
 
 class OutboxCalls:

@@ -353,7 +353,7 @@ class Results:
 
 
 def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, Lineage]:
-    """Returns the version, opaque state and lineage in a view, and caches them in the activation."""
+    """Decodes a snapshot of an opaque state into (version, state, lineage), and caches that in the activation."""
     kept = opaque.current(view.store)
     state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
     if view.is_hidden or is_nothing(kept):

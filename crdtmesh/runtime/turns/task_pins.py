@@ -87,7 +87,10 @@ class TaskPins:
         self._waiting: dict[Activation, None] = {}
 
     def admission(self, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
-        """Decides whether a task may run. The activation must have a ballot, and `pins` must come from its state."""
+        """Decides whether a durable task may run, given the deduplication records (`pins`) in the target's state.
+
+        The activation must hold a ballot.
+        """
         assert activation.key is not None
         if _contains(pins, guard.pin):
             return Admission.SKIP

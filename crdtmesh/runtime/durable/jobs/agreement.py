@@ -48,7 +48,7 @@ Concurrent rounds share the voters' disk commits. The limit is far below a voter
 
 
 class _Round(NamedTuple):
-    """A request to the voters. It confirms the version `written` or, if that is None, asks for a ballot."""
+    """A request to the voters about a job: to confirm the write `written` or, if that is None, to promise a ballot."""
 
     job: str
     written: Job | None = None
@@ -159,7 +159,7 @@ class JobAgreement:
         return bool(self._queued)
 
     def is_in_flight(self, job: str) -> bool:
-        """Whether a round for a job awaits the voters. When it ends, the job is reviewed again."""
+        """Whether a request to the voters about this job is in flight. The job is examined again when it ends."""
         return job in self._latest
 
     def request_ballot(self, job: str) -> None:
@@ -171,7 +171,7 @@ class JobAgreement:
             self._queued[job] = None
 
     def start_rounds(self) -> None:
-        """Requests ballots for queued jobs while this node holds its lease."""
+        """Sends the queued requests for ballots, up to `ROUNDS_MAX`. Does nothing while this node has no majority."""
         while self._queued and len(self._rounds) < ROUNDS_MAX and self._lease.is_current:
             name = self._queued.popitem(last=False)[0]
             record = self._store.find(name)
@@ -186,7 +186,10 @@ class JobAgreement:
             )
 
     def _next_version(self, record: Record) -> Job | None:
-        """Returns the version to write under a new ballot; None if this node has no reason or right to write one."""
+        """Returns the job as this node would write it under a new ballot: ended, claimed or taken over.
+
+        Returns None if this node has no reason to change the job, or is not allowed to.
+        """
         job = record.job
         if job.is_final or self._failover.is_protected(job):
             return None
@@ -201,7 +204,7 @@ class JobAgreement:
         return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
 
     def answered(self, event: TicketEvent) -> None:
-        """Handles the result of a round. Tickets of other components are ignored."""
+        """Handles the voters' response to a ballot request or a write. Tickets of other components are ignored."""
         done = self._rounds.pop(event.ticket, None)
         if done is None:
             return
@@ -220,7 +223,10 @@ class JobAgreement:
         self._review_after(done.job, RETRY_NS)
 
     def _confirmed(self, record: Record, written: Job) -> bool:
-        """Acts on a version that a majority has confirmed. Returns False if the version no longer matters."""
+        """After a majority has confirmed a write of a job, makes its outcome final or marks the job as claimed.
+
+        Returns False if the job has changed meanwhile, so that the write no longer matters.
+        """
         job = record.job
         if written.generation != job.generation:
             return False

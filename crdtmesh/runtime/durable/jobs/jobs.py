@@ -122,7 +122,7 @@ class Jobs:
         return job is not None and job.run.is_running
 
     def counts(self) -> Iterator[WorkCount]:
-        """Yields the numbers of open jobs in the mesh. Complexity: O(kinds)."""
+        """Yields the numbers of unfinished jobs in the whole mesh, one row for each actor and action."""
         return self._index.counts()
 
     @property
@@ -131,7 +131,7 @@ class Jobs:
         return len(self._attempts) + self._agreement.outcomes_in_flight
 
     def follow(self, caller: CallerId, number: int, job: str, seen: str | None, *, timeout_ms: int) -> None:
-        """Long poll: replies once the job's version differs from `seen` or, if `seen` is None, once the job ends."""
+        """Long poll: replies once the job's `Job.version` differs from `seen` or, if `seen` is None, once it ends."""
         call = (number, ActorAddress(MESH_SYSTEM, job), "", "", b"", timeout_ms, None)
         turn = self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
         if turn is not None:
@@ -362,7 +362,7 @@ class Jobs:
             self._arm()
 
     def _dispatch(self, kind: Kind) -> None:
-        """Starts or transfers the ready jobs of a kind, in their order, until no slot is free."""
+        """Starts an action's queued jobs, or passes them to other nodes, in priority order until no slot is free."""
         lanes = [Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):
             first = self._ready.first(kind, lanes)

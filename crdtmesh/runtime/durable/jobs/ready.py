@@ -86,7 +86,7 @@ class ReadyJobs:
             heapify(heap.items)
 
     def first(self, kind: Kind, lanes: Iterable[Lane]) -> tuple[str, Lane] | None:
-        """Returns the id and the lane of the next job of a kind in these lanes, or None."""
+        """Returns (id, lane) of the job of this actor and action that should start next, among these lanes; or None."""
         best: tuple[_Item, Lane] | None = None
         for lane in lanes:
             heap = self._heaps.get(kind, {}).get(lane)

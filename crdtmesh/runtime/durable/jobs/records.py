@@ -39,7 +39,7 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import with_refusal
 
 Kind: TypeAlias = tuple[ActorAddress, str]
-"""The actor and the action. Jobs of one kind share a queue and a limit."""
+"""A job's actor and action. Jobs that agree in both share a queue and a concurrency limit."""
 
 Ending: TypeAlias = CallFailure | tuple[str, bytes]
 """A failure, or the type URL and payload of a result."""
@@ -181,7 +181,7 @@ class Job(NamedTuple):
 
     @property
     def call_key(self) -> EntryKey:
-        """The companion entry of its record that stores its call."""
+        """The key of the entry that stores the job's call with its argument, in the same shard as the job's record."""
         return call_key_of(self.id, self.at_ms)
 
     @property
@@ -255,7 +255,7 @@ def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
 
 
 def operations(job: Job) -> list[Operation]:
-    """Returns the operations that write a version."""
+    """Returns the map operations that store this version of a job in the job's record."""
     flags = job.is_claimed | job.is_local << 1 | job.is_placed << 2 | job.crashes << 3
     more: list[PlainValue] = [job.generation, job.asked_ms, job.due_ms, job.priority, job.attempt, job.failures, flags]
     more += [job.reason, job.traceback]
@@ -357,6 +357,6 @@ def _ending_in(value: Any) -> Ending:
 
 
 def number_in(notes: Mapping[str, PlainValue], name: str) -> int:
-    """Returns a number from the notes of a job's call, such as `ttl_ms` or `timeout_ms`; 0 if it is absent."""
+    """Returns a numeric option, such as `ttl_ms` or `timeout_ms`, that is stored with a job's call; 0 if absent."""
     number = notes.get(name)
     return number if isinstance(number, int) else 0

@@ -27,7 +27,7 @@ their link allows.
 
 
 class Slots:
-    """The slots of this node's hosts, and its view of the other nodes."""
+    """Chooses a host or another node for a job, by free capacity. A *slot* is the capacity to run one job."""
 
     def __init__(
         self, kernel: Kernel, store: JobStore, *, instances: Instances, routes: PeerCalls, router: Router

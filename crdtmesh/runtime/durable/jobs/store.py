@@ -94,7 +94,10 @@ class JobStore:
         return self._combine(entry, versions, tuple(value))
 
     def _combine(self, entry: Observed, versions: list[Job], keys: tuple[str, ...]) -> CachedRecord | None:
-        """Builds a record from its versions, and caches it. Returns None if no version has a rank."""
+        """Builds and caches a job's `Record` from the versions that different nodes have written.
+
+        Returns None if the only versions are attempts of a surviving voter, which do not name the job's owner.
+        """
         job, failovers = records.split(versions)
         if job is None:
             return None
@@ -131,7 +134,7 @@ class JobStore:
         return _reset(job)._replace(run=job.run)
 
     def _reopened(self, job: Job) -> Job:
-        """Returns the next generation of a job if its dead letter was retried, otherwise the job itself."""
+        """Returns a finished job reset for a new run if its dead letter was retried; otherwise the job itself."""
         call = self.call_of(job)
         generation = 0 if call is None else records.number_in(call.about.notes, GENERATION_NOTE)
         if generation <= job.generation:
@@ -209,7 +212,10 @@ class JobStore:
         self._update_index(job.id, cached)
 
     def write(self, record: Record, job: Job) -> EventRun | None:
-        """Writes an open version, and removes the version that it supersedes. Returns the event, or None."""
+        """Stores new data for an unfinished job, and removes the version that it replaces.
+
+        Returns the replication event, or None if the node is read-only.
+        """
         job, key = self._upgraded(job), records.key_of(job.id)
         superseded: Sequence[str] = ()
         if job.label != record.job.label and not job.label.startswith(FAILOVER):
@@ -221,7 +227,7 @@ class JobStore:
         return self._apply(job.id, Update(key, operations, ttl_ms=ttl_ms), job if is_sole else None)
 
     def finish(self, record: Record, job: Job) -> None:
-        """Makes a version's outcome final. The same event clears the job's call or turns it into a dead letter."""
+        """Stores a job's outcome as final. The same atomic write removes the job's call or makes it a dead letter."""
         job = self._upgraded(job)._replace(is_final=True, run=Run(False, 0, job.run.fraction, job.run.text))
         operations = records.operations(job)
         if job.label != LEGACY:
@@ -264,7 +270,10 @@ class JobStore:
         return job._replace(label=BALLOT) if job.label == LEGACY and self._kernel.records_owners else job
 
     def _apply(self, job: str, update: Update, sole: Job | None = None) -> EventRun | None:
-        """Applies an update. `sole` is the version that it writes, if the record has no other key afterwards."""
+        """Applies an update to a job's entries, and refreshes the index. Returns None if the node is read-only.
+
+        If the update leaves a single version in the job's record, pass it as `sole`, which saves decoding the record.
+        """
         try:
             event = self._replica.apply(update, wall_ms=self._kernel.wall_ms).event
         except ReplicationError:

@@ -21,7 +21,7 @@ class JobWaiters:
         self._sweep_at = _SWEEP_MIN
 
     def add(self, turn: Turn, name: str, seen: str | None) -> None:
-        """Registers a call that waits until the job's version differs from `seen`. With None it waits for the end."""
+        """Holds a call until the job's `Job.version` differs from `seen` or, if `seen` is None, until the job ends."""
         turn.kind = TurnKind.OWN
         if len(self._waiting) >= self._sweep_at:
             self._sweep()

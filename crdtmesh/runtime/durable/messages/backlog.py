@@ -106,7 +106,7 @@ class Backlog:
         return None
 
     def take(self) -> None:
-        """Marks the message that `peek` returned as taken."""
+        """Records that the message that `peek` returned is being delivered, so that `peek` moves on to the next."""
         stored = heappop(self._next)
         self.taken[stored.name] = stored
 

@@ -108,7 +108,10 @@ class BacklogLimits:
             )
 
     def _is_abandoned(self, backlog: Backlog) -> bool:
-        """Returns True if a group has had no host for an hour and this node's view of the members is reliable."""
+        """Whether a backlog's subscriber has had no host on any node for an hour.
+
+        Always False unless this node has had a majority for some seconds, because it may not know all hosts otherwise.
+        """
         self.record_host(backlog)
         return backlog.hosted_ns + ABANDONED_NS <= self._kernel.now_ns and self._kernel.lease.may_take_over
 

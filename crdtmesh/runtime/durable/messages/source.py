@@ -44,7 +44,10 @@ from crdtmesh.runtime.work_counts import Lag
 from crdtmesh.runtime.workflow import Broadcast
 
 TAKEN_MAX: Final = 1_024
-"""The most messages of one group that are in flight or await a retry. If this many keep failing, the rest wait."""
+"""The most messages of one consumer group that may be in flight or waiting for a retry.
+
+If this many keep failing, the group's later messages wait.
+"""
 
 # To detect a message that was stored twice (`_remove_if_copy`): how many leading bytes of its operation id identify the
 # turn that published it, and how many such turns are remembered.
@@ -302,14 +305,14 @@ class DurableMessages:
     # --- for operators
 
     def counts(self) -> list[tuple[Group, int, int]]:
-        """Returns each group, its number of messages, and its oldest message's publish time in Unix milliseconds."""
+        """Returns for each consumer group its number of messages, and the oldest one's time in Unix milliseconds."""
         return [
             (group, sum(each.count for each in backlogs), min(each.oldest_ms() for each in backlogs))
             for group, backlogs in self._merged.items()
         ]
 
     def lags(self) -> list[Lag]:
-        """Returns how far each group is behind. Complexity: O(groups + blocks)."""
+        """Returns how many messages wait for each consumer group. Complexity: O(groups + blocks)."""
         return [
             Lag(
                 actor, ", ".join(self._channels.topics_of(Group(actor, action))), count, oldest_ms, self._problem(actor)

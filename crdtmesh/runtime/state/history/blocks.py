@@ -119,7 +119,7 @@ def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
 
 
 def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
-    """Returns a map entry with integer keys: the open block's parts, or base snapshots by sequence number."""
+    """Returns the value of a map entry whose keys are decimal numbers, as a dict with integer keys."""
     held = None if entry is None else entry.value()
     return {int(name): kept for name, kept in held.items() if name.isdecimal()} if isinstance(held, Mapping) else {}
 

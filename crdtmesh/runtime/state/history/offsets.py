@@ -124,12 +124,18 @@ def offset_key(state: EntryKey, places: bytes, source: bytes, life: int) -> Entr
 
 
 def generation_of(places: bytes) -> int:
-    """Returns the generation of a projection's offsets, which changes when its state is deleted; 0 for no offsets."""
+    """Returns the number that distinguishes a projection's offsets from those before its state was last deleted.
+
+    Returns 0 if the projection has no offsets yet.
+    """
     return int(_HEAD.unpack_from(places)[0]) if places else 0
 
 
 def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
-    """Returns a projection's offsets by source name and generation. Complexity: O(offsets of all projections)."""
+    """Returns all offsets of a projection, by source hash and generation of the source's history.
+
+    Complexity: O(offsets of all projections).
+    """
     found: dict[tuple[bytes, int], int] = {}
     prefix = f"{state.key}{PLACES_MARK}{generation_of(places):x}."
     for key in replica.marked(PLACE_TYPE, prefix) if places else ():
@@ -198,7 +204,7 @@ class OffsetProgress:
         return places, parts
 
     def _without_kept(self, places: bytes) -> bytes:
-        """Returns the embedded offsets, minus those whose copies in companion entries a majority has confirmed."""
+        """Returns the embedded offsets without those that a majority now has in entries of their own."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
         while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
