@@ -143,8 +143,8 @@ class JobAgreement:
         if job.node != self._here:
             return False
         ballot = job.ballot
-        # The same job id may have been submitted at another node. Decide alone only after waiting in vain for a
-        # majority.
+        # The same job id may have been submitted at another node. Decide alone only if no majority has answered in
+        # time.
         if ballot is None:
             return job.is_local and self._lease.state in (LeaseState.ISOLATED, LeaseState.SURVIVOR)
         return job.is_local or (

@@ -43,7 +43,7 @@ class MessageOrder:
         self._remote_offers = remote_offers
         self._linked = linked
         # Both are keyed by system, shard and publishing process. `_complete` is the dot up to which all replication
-        # events have arrived or were given up on. `_late` has the arrival time and dot of the messages after a gap.
+        # events have arrived or timed out. `_late` has the arrival time and dot of the messages after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
         # When the first message of each publishing process (by replica id) arrived. A process is added to `_cleared`
