@@ -208,7 +208,7 @@ class Engine:
 
     async def take_large(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
         """Passes one result of a host to the runtime. A large state update is first computed in a worker thread."""
-        if (update := self.runtime.long_update(answer)) is not None:
+        if (update := self.runtime.large_update(answer)) is not None:
             await self.requests.precompute(update)
         self.host_answered(host, (answer,), ())
 
@@ -247,7 +247,7 @@ class Engine:
 
     def dissolve_mesh(self) -> int:
         """Dissolves this node's mesh; see `Bootstrap.dissolve_mesh`. Actor calls in flight end with `unknown`."""
-        self.woken().give_way()
+        self.woken().prepare_to_join()
         return self.replica.bootstrap.dissolve_mesh(wall_ms=self._wall_ms())
 
     def peer_message(self, peer: str, channel: Channel, payload: bytes) -> None:

@@ -189,14 +189,14 @@ class Runtime:
         if (record := self._hosts.get(host)) is not None:
             self.publishing.host_answered(record, answers, failures)
 
-    def long_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
+    def large_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
         """Returns the state update in a host's result if it is large enough for a worker thread; otherwise None."""
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
         if turn.operation_id:
             self._outbox.record_result(turn, *answer[1:])
-        return self._turns.results.long_update(turn, answer[3])
+        return self._turns.results.large_update(turn, answer[3])
 
     def host_finishing(self, host: HostId) -> None:
         """Marks a host as shutting down: it gets no new jobs, and only turns that no other local host can run."""
@@ -520,7 +520,7 @@ class Runtime:
             state_access.has_ballots = has_ballots
             self._lifecycle.ask_again()
 
-    def give_way(self) -> None:
+    def prepare_to_join(self) -> None:
         """Prepares this node to leave its single-node mesh and join another mesh, which may have other states.
 
         Writes that no majority has confirmed fail with an unknown outcome, and activations reload their state.

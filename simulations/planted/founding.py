@@ -53,7 +53,7 @@ def count_at_once_after_giving_way(patch: Patch) -> None:
 def go_on_with_what_was_under_way(patch: Patch) -> None:
     """Rule `over`: a node that yields ends its operations in flight, for both voters and callers."""
     patch.setattr(Coordinator, "end_claims", lambda self: None)
-    patch.setattr(Runtime, "give_way", lambda self: None)
+    patch.setattr(Runtime, "prepare_to_join", lambda self: None)
 
 
 def found_a_mesh_at_once(patch: Patch) -> None:

@@ -189,7 +189,7 @@ class HostStream:
         if batch.mutations:
             is_much = max(map(len, batch.mutations)) > OFFLOAD_BYTES_MIN
             found = answers if is_much else [*answers]
-            if is_much or any(self._engine.runtime.long_update(answer) is not None for answer in found):
+            if is_much or any(self._engine.runtime.large_update(answer) is not None for answer in found):
                 return self._take_long(host, found, failures, is_leaving=batch.leaving)
             self._engine.host_answered(host, found, failures)
         else:

@@ -89,7 +89,7 @@ class Results:
         self._replica = kernel.replica
         self._replies = replies
 
-    def long_update(self, turn: Turn, changes: Operations) -> Update | None:
+    def large_update(self, turn: Turn, changes: Operations) -> Update | None:
         """Returns a turn's update of a CRDT state if it is large enough for a worker thread; otherwise None."""
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
