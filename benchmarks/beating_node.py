@@ -1,8 +1,8 @@
-"""A node like `crdtmesh up`, whose loop notes the longest time in which it answered nobody.
+"""A node like `crdtmesh up` that records the longest stall of its event loop.
 
-Time is processor time of the process, so that other processes of the machine don't count. Neither does the time that
-the loop's thread waited for a processor which they had, while a thread of this process went on. The figure, in seconds,
-stands in the file that BENCHMARK_BEATS names; who reads it sets it back.
+Stalls are measured in CPU time of the process, so that other processes do not distort them. Time that the loop's thread
+spent waiting for a CPU is excluded too. The result, in seconds, is written to the file that BENCHMARK_BEATS names. The
+reader of that file resets it.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ FIGURE: Final = struct.Struct("<d")
 
 _INTERVAL_S: Final = 0.001
 
-# Of the first thread, which has the loop: nanoseconds on a processor, nanoseconds ready for one, and turns on it.
+# Scheduler statistics of the main thread, which runs the loop: ns running, ns runnable, and time slices.
 _SCHEDULED: Final = "/proc/self/schedstat"
 
 
 def _beating() -> asyncio.AbstractEventLoop:
-    """The loop of a node, with a timer that never rests."""
+    """Creates the node's loop with a continuously repeating timer that detects stalls."""
     loop = (_usual() or asyncio.new_event_loop)()
     with Path(os.environ[VARIABLE]).open("r+b") as file:
         longest = mmap.mmap(file.fileno(), FIGURE.size)

@@ -16,9 +16,9 @@ PLAIN: Final = "--plain"
 
 
 def start_compiled() -> None:
-    """Restarts this program with compiled cores, unless it measures nothing or was told to use the sources.
+    """Restarts this program with compiled cores, unless it measures nothing or `--plain` was given.
 
-    Where they can't be compiled, for want of a C compiler say, the sources are measured, and the results say so.
+    If compilation is not possible, for example without a C compiler, the sources are measured and the results say so.
     """
     if is_compiled() or {PLAIN, "list", "-h", "--help"} & set(sys.argv):
         return

@@ -1,8 +1,8 @@
 """Convergence time: from a write on one idle node until all others show it, for three real nodes and for nine.
 
-The clock starts before the write is sent and stops when watches on all other nodes have shown the new value, so it
-holds the write's commit, the way to each peer, its join and the way to the reader. Then a read at each node has to show
-the value too. Pauses between writes are random, so that writes do not fall in step with a timer of the nodes.
+The clock starts before the write is sent, and stops when watches on all other nodes have shown the new value. It
+therefore includes the commit, the network, the join at each peer and the delivery to the reader. A read at each node
+then verifies the value. Pauses between writes are random, so that writes do not synchronize with the nodes' timers.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _SEEN_TIMEOUT_S: Final = 30.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """A line for each number of nodes; there is nothing to compare with, so the ratio and the rates are null."""
+    """Yields a line for each mesh size. There is no baseline, so the ratio and the rates are null."""
     for case, count in NODES.items():
         if options.wants(case):
             yield _line(children, case, count)
@@ -74,7 +74,7 @@ def _line(children: Children, case: str, count: int) -> Line:
 
 
 async def measure(nodes: Sequence[Server]) -> tuple[list[float], float | None]:
-    """The times of WRITES writes at the first node in ms, and the CPU of all meanwhile in percent of one core."""
+    """Returns the latencies of WRITES writes in ms, and the CPU use of all nodes in percent of one core."""
     rng = random.Random()
     async with AsyncExitStack() as stack:
         channels = [await stack.enter_async_context(grpc.aio.insecure_channel(node.ready["grpc"])) for node in nodes]
@@ -109,7 +109,7 @@ async def _write(channel: grpc.aio.Channel, text: str) -> None:
 
 
 def _watch(channel: grpc.aio.Channel) -> Any:
-    """A call that says each change of the key at once."""
+    """Opens a watch that reports each change of the key immediately."""
     request = WatchStateRequest(system=_KEY.system, key=_KEY.key, type=_KEY.type, interval_ms=0)
     return StateStub(channel).Watch(request)
 

@@ -1,6 +1,6 @@
-"""The cores of one node in this process: the production replica and runtime, without I/O, driven as the engine does.
+"""The production replica and runtime of one node, driven in this process without I/O.
 
-Benchmarks that measure them alone share this. Its disk is done when the benchmark says so.
+Shared by the benchmarks that measure only the cores. The benchmark decides when disk writes complete.
 """
 
 from __future__ import annotations
@@ -24,11 +24,7 @@ _ROUND_NS: Final = 1_000_000
 
 
 class Cores:
-    """Replica and runtime of one node.
-
-    Args:
-        encode_state: writes what a state reads as, for callers; see `Runtime`.
-    """
+    """The replica and runtime of one node. `encode_state` encodes a state's value for callers; see `Runtime`."""
 
     def __init__(self, encode_state: StateEncoder) -> None:
         self._now_ns = 0
@@ -46,7 +42,7 @@ class Cores:
         )
 
     def later(self) -> Runtime:
-        """The runtime, a millisecond later."""
+        """Advances the time by a millisecond and returns the runtime."""
         self._now_ns += _ROUND_NS
         return self.runtime.at(self._now_ns, self._now_ns // 1_000_000)
 
@@ -67,7 +63,7 @@ class Cores:
         return outgoing
 
     def persist(self) -> None:
-        """All that was given to the disk is on it."""
+        """Completes all pending disk writes."""
         self.replica.persisted(self._persisted, now_ns=self._now_ns)
 
     def _events(self) -> None:

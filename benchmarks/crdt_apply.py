@@ -1,11 +1,10 @@
-"""Deltas of one element: the rate at which an add-wins set applies them, against the packed kernel, and their bytes.
+"""Single-element deltas of an add-wins set: their apply rate against the packed kernel, and their size.
 
-`apply` joins deltas that were made beforehand, each of one element, into the set of another replica, and counts by CPU
-time: every element is added, every second one added again while it is in, and every one removed, each step WINDOW
-elements behind the one before, so that the set holds about 1.5 WINDOW of them. `apply_add` and `apply_remove` are its
-parts alone: ELEMENTS additions to an empty set, and their removals. For `delta_bytes` and `group_bytes` the figures are
-bytes for each delta, of one alone and of a group of GROUP_SIZE; less is better. Their base is plain msgpack of the same
-triples (element, replica id, number).
+`apply` joins prepared deltas into another replica's set, and measures CPU time. Every element is added, every second
+element is added again, and every element is removed. Each of these steps trails the previous one by WINDOW elements, so
+the set holds about 1.5 WINDOW elements. `apply_add` and `apply_remove` measure ELEMENTS additions to an empty set and
+their removals separately. `delta_bytes` and `group_bytes` report bytes per delta, alone and in a group of GROUP_SIZE
+(less is better). Their baseline is plain msgpack of the same triples (element, replica id, number).
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ _BASES: Final = {
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """The cases; both sides of each run in fresh processes."""
+    """Runs the cases, with each side in a fresh process."""
     for case in CASES:
         if options.wants(case):
             yield from compare_sides(
@@ -64,7 +63,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 class Holder:
-    """What a mutator asks of the holder of a set; sets need no stamps."""
+    """The minimal holder that a set's mutator needs. Sets use no timestamps."""
 
     def __init__(self, table: ReplicaTable, replica_id: bytes) -> None:
         self.table: Final = table
@@ -88,7 +87,7 @@ def elements() -> list[str]:
 
 
 def steps(case: str) -> tuple[list[Step], list[Step]]:
-    """What is applied before the clock runs, and while it does."""
+    """Returns the setup steps and the measured steps."""
     items = elements()
     if case != "apply":
         adds = [("add", item) for item in items]
@@ -105,7 +104,7 @@ def steps(case: str) -> tuple[list[Step], list[Step]]:
 
 
 def deltas_of(kind: DataType[Any], table: ReplicaTable, wanted: Sequence[Step]) -> list[Delta[Any]]:
-    """The deltas of these steps, each taken on what the ones before it left."""
+    """Applies these steps in order and returns their deltas."""
     holder = Holder(table, b"a" * REPLICA_ID_BYTES)
     store, context = kind.bottom(), CausalContext(table)
     deltas = []
@@ -119,7 +118,7 @@ def deltas_of(kind: DataType[Any], table: ReplicaTable, wanted: Sequence[Step]) 
 
 
 async def subject(job: Job) -> Sample:
-    """Our set."""
+    """Measures our set."""
     kind = registry.get("ORSet")
     table = ReplicaTable()
     if job.case.startswith("apply"):
@@ -133,7 +132,7 @@ async def subject(job: Job) -> Sample:
 
 
 async def base(job: Job) -> Sample:
-    """The kernel, or plain msgpack."""
+    """Measures the kernel, or plain msgpack."""
     if job.case.startswith("apply"):
         before, measured = steps(job.case)
         origin = Kernel(1)
@@ -178,7 +177,7 @@ def _apply(before: Sequence[Any], measured: Sequence[Any]) -> tuple[float, int]:
 
 
 def _timed(once: Callable[[], tuple[float, int]], job: Job) -> Sample:
-    """Repeats for `job.seconds`; the rate is by CPU time, because nothing here waits."""
+    """Repeats the work for `job.seconds`. The rate is based on CPU time, because nothing here waits."""
     until_s = time.perf_counter() + job.seconds
     took_s, count = once()
     while time.perf_counter() < until_s:
@@ -188,7 +187,7 @@ def _timed(once: Callable[[], tuple[float, int]], job: Job) -> Sample:
 
 
 def _encoded(kind: DataType[Any], table: ReplicaTable, group: Sequence[Delta[Any]]) -> bytes:
-    """A group as it travels: its joined context, then its joined store."""
+    """Encodes a group of deltas as it is sent: the joined context, then the joined store."""
     store, context = kind.bottom(), CausalContext(table)
     for delta in group:
         store, _touched = kind.absorb(store, context, delta)

@@ -1,15 +1,15 @@
-"""Data types without a node: applying deltas, a whole round trip, bulk merging, bytes and memory.
+"""Data types without a node: applying deltas, round trips, bulk merging, bytes and memory.
 
-`apply`, `apply_add` and `apply_remove` are those of `crdt_apply`. `roundtrip_N` adds one element to a set that holds N
-or more, encodes the delta, decodes it at another replica and joins it there; `bulk_merge` decodes a state of BULK
-entries and merges it into an empty replica. Both against other libraries, where they are installed, with a map of the
-same keys (`bases.other_libraries` says how each is used). Rates are by CPU time. `delta_1000_bytes` are bytes for each
-entry of a delta of 1,000 entries, against plain msgpack of the same triples; `memory_bytes` are resident bytes for each
-element of a set of a million, against a plain Python set of the same canonical bytes. Less is better for both.
+`apply`, `apply_add` and `apply_remove` come from `crdt_apply`. `roundtrip_N` adds one element to a set of at least N,
+encodes the delta, and decodes and joins it at another replica. `bulk_merge` decodes a state of BULK entries and merges
+it into an empty replica. Both are compared with a map of the same keys in the other libraries that are installed (see
+`bases.other_libraries`). Rates are based on CPU time. `delta_1000_bytes` is the size per entry of a delta with 1,000
+entries, against plain msgpack of the same triples. `memory_bytes` is the resident memory per element of a set of a
+million, against a Python set of the same canonical bytes. Less is better for both.
 
-`step_NAME` are the steps of `roundtrip_1000` one by one, each against the whole of what the other library does: where
-the time goes, and which of them alone would have to be beyond the goal. `step_floor` is the least that Python can do
-for it: pack the message's items, unpack them, and enter the element at both sides, with no check and no context.
+`step_NAME` compares each step of `roundtrip_1000` with the other library's whole round trip, to show where the time
+goes. `step_floor` is the minimum in Python: it packs and unpacks the message's items and inserts the element on both
+sides, without checks or context.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ _LIBRARIES: Final = {
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """The cases; all sides of each run in fresh processes."""
+    """Runs the cases, with each side in a fresh process."""
     for case in CASES:
         if not options.wants(case):
             continue
@@ -93,7 +93,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 def _other_libraries(case: str) -> dict[str, Side]:
-    """Those that are installed. How an update is found makes no difference to merging a whole document."""
+    """Returns the installed libraries. A bulk merge needs only one variant of each."""
     sides: dict[str, Side] = {}
     whole = f"roundtrip_{STEP_SIZE}" if case.startswith("step_") else case
     for name, (package, variant) in _LIBRARIES.items():
@@ -109,7 +109,7 @@ def _other_libraries(case: str) -> dict[str, Side]:
 
 
 async def subject(job: Job) -> Sample:
-    """Our set."""
+    """Measures our set."""
     if job.case == "bulk_merge":
         encoded = _filled(BULK).encode()
         merged: list[State[Any]] = []
@@ -130,7 +130,7 @@ async def subject(job: Job) -> Sample:
 
 
 async def base(job: Job) -> Sample:
-    """Plain msgpack, or a plain set."""
+    """Measures plain msgpack, or a plain set."""
     if job.case == "delta_1000_bytes":
         return Sample(rate=len(msgpack.packb([(key, _A, n) for n, key in enumerate(keys(GROUP), 1)])) / GROUP)
     return _resident(lambda: {values.encode(key) for key in keys(MILLION)})
@@ -156,7 +156,7 @@ def _round_trips(job: Job) -> Sample:
 
 
 def _steps(job: Job) -> Sample:
-    """One step of many round trips; those before it are done outside the clock."""
+    """Times one step of many round trips. The earlier steps run untimed."""
     here, there = _filled(STEP_SIZE), State(OR_SET, ReplicaTable(), replica_id=_B)
     there.join_encoded(here.encode())
     step = job.case.removeprefix("step_")
@@ -176,7 +176,7 @@ def _steps(job: Job) -> Sample:
 
 
 def _work(step: str, here: State[Any], there: State[Any], wanted: list[str]) -> Callable[[], object]:
-    """What the clock is to see, after all that comes before it."""
+    """Runs the earlier steps, and returns the function to time."""
 
     def operate() -> list[Any]:
         return [here.apply(Operation("add", (key,))) for key in wanted]
@@ -194,7 +194,7 @@ def _work(step: str, here: State[Any], there: State[Any], wanted: list[str]) -> 
 
 
 def _least(wanted: list[str]) -> None:
-    """Items of the same number and kinds as those of a delta, through msgpack into two dicts."""
+    """Passes items like those of a delta through msgpack, and inserts them into two dicts."""
     here: dict[str, int] = {}
     there: dict[str, int] = {}
     pack, unpack = msgpack.Packer().pack, msgpack.unpackb

@@ -1,12 +1,12 @@
-"""Yjs documents that people type in: ours against the server that comes with `y-websocket`, and between three nodes.
+"""Typing in Yjs documents: our node against the `y-websocket` server, and latency across three nodes.
 
-40 documents with 5 people each, in each of which 10 characters a second are typed, through the provider that editors
-use. `typing` has all of them at one server, and compares its processor time for a character; `typing_memory_bytes` is
-what it holds in memory afterwards. Less is better for both. `seen` spreads the people of each document over three
-nodes, and times when those at the other nodes see a character; `seen_100` has them type 100 characters a second in all
-in place of 400. A run counts only if everybody has every character in the end.
+Each of 40 documents has 5 editors and receives 10 characters per second through the real provider. `typing` connects
+all editors to one server and compares its CPU time per character, and `typing_memory_bytes` compares its memory
+afterwards (less is better). `seen` spreads each document's editors over three nodes, and measures when a character is
+visible at the other nodes. `seen_100` does so at a total of 100 characters per second instead of 400. A run is valid
+only if every editor ends up with every character.
 
-Ours shows a character to others when it is on the disk; the other server keeps all in memory.
+Our node shows a character to others once it is on disk, whereas the other server keeps everything in memory.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _OURS: Final = "crdtmesh"
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """The cases; everything of Node.js is installed into the scratch folder first."""
+    """Runs the cases, after installing the Node.js packages into the scratch folder."""
     if missing := [program for program in ("node", "npm") if shutil.which(program) is None]:
         progress(f"documents is left out: {', '.join(missing)} not found")
         return
@@ -76,10 +76,9 @@ class Typists:
     _runs: int = 0
 
     def type(self, servers: Sequence[Server], doors: Sequence[str], *, rate: float = RATE) -> Sample:
-        """One run: characters a second, and when others saw them.
+        """Runs one sample, and returns the characters per second and their latency.
 
-        Raises:
-            ChildFailed: somebody lacked a character in the end; why is on standard error.
+        Raises `ChildFailed` if an editor lacks a character at the end. The details are on standard error.
         """
         self._runs += 1
         orders = {"servers": doors, "documents": DOCUMENTS, "people": PEOPLE, "rate": rate, "warmup": WARMUP_S}

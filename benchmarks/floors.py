@@ -1,4 +1,4 @@
-"""Floors: the bases against the bare unary echo, which show what a hop costs before any feature."""
+"""Compares the baselines with the bare unary echo, to show the cost of a hop without any features."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CASES = tuple(_SERVERS)
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """Every base, at 1, 64 and 256 in flight."""
+    """Runs every baseline with 1, 64 and 256 calls in flight."""
     unary = base_side(children, "unary_echo", "serve")
     for case, (name, role) in _SERVERS.items():
         if not options.wants(case):
@@ -37,6 +37,6 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 def base_side(children: Children, module: str, role: str) -> Side:
-    """Starts the server of a base; the side that calls it."""
+    """Starts a baseline's server, and returns the side that calls it."""
     path = f"benchmarks.bases.{module}"
     return Side(command=(path, "client"), servers=(children.server(module, (path, role)),))

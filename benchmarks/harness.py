@@ -1,8 +1,8 @@
-"""Harness: runs all sides of a benchmark in alternation, round after round, under the same placement.
+"""The harness runs the sides of a benchmark alternately, with the same CPU affinity.
 
-A round runs every side once (A B, or A B C with two bases), so that the sides of a ratio are seconds apart on a machine
-whose speed wanders by a quarter. The first round is a warm-up and is not counted. Nothing is subtracted or kept between
-runs. Progress goes to standard error, results are values.
+A round runs every side once (A B, or A B C with two baselines). The sides of a ratio therefore run seconds apart, which
+matters on a machine whose speed varies by a quarter. The first round is an uncounted warm-up. Nothing is subtracted or
+kept between runs. Progress goes to standard error, and results are returned as values.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ PAIRS_MIN: Final = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """What the command line says.
+    """The command-line options.
 
     Attributes:
-        pairs: counted rounds; at least 1, and PAIRS_MIN for a result that may be quoted.
-        seconds: length of one sample, in seconds.
-        cases: names of the cases to run; empty for all.
-        keys: how many the benchmark `scale` has.
-        jobs: number of waiting jobs in the benchmark `growth`.
-        minutes: length of the steady run of `growth`.
-        scratch_parent: where data directories are made; must be on the disk whose syncs are to be measured.
+        pairs: the number of counted rounds: at least 1, and at least PAIRS_MIN for a result that may be quoted.
+        seconds: the length of one sample.
+        cases: the names of the cases to run, or empty for all.
+        keys: the number of keys in the benchmark `scale`.
+        jobs: the number of waiting jobs in the benchmark `growth`.
+        minutes: the length of the steady run of `growth`.
+        scratch_parent: where data directories are created. It must be on the disk whose syncs are to be measured.
     """
 
     pairs: int = PAIRS_MIN
@@ -45,7 +45,7 @@ class Options:
     scratch_parent: Path = Path("/var/tmp")
 
     def __post_init__(self) -> None:
-        """Refuses what gives no sample."""
+        """Rejects options that would produce no sample."""
         if self.pairs < 1:
             raise ValueError(f"--pairs of at least 1 expected, got {self.pairs}")
         if not 1_000 <= self.keys <= 10_000_000:
@@ -66,7 +66,7 @@ Measure = Callable[[], Sample]
 
 
 def alternate(sides: Mapping[str, Measure], *, pairs: int, label: str) -> dict[str, list[Sample]]:
-    """Samples of every side, in order of the rounds: `pairs` of them after one round that is not counted."""
+    """Runs a warm-up round and `pairs` counted rounds, and returns each side's samples in order."""
     samples: dict[str, list[Sample]] = {name: [] for name in sides}
     for number in range(pairs + 1):
         for name, measure in sides.items():
@@ -107,7 +107,7 @@ def compare_sides(
     concurrency: int = 1,
     actors: int = ACTORS,
 ) -> Iterator[Line]:
-    """One line for every base: the subject and all bases alternated, under the same placement."""
+    """Alternates the subject and all baselines with the same CPU affinity, and yields one line per baseline."""
     cpus = cpus_for(concurrency)
     sides = {**bases, subject[0]: subject[1]}
     for side in sides.values():
@@ -139,15 +139,15 @@ def compare_sides(
 
 
 def cpus_for(concurrency: int) -> tuple[int, ...]:
-    """The processors that all processes of all sides stay on.
+    """Returns the CPUs to which all processes of all sides are pinned.
 
-    One call at a time leaves all processes but one waiting, and what is measured is mostly the waking: 130 to 170 µs on
-    another core, 8 µs on the same one, by the scheduler's whim. So one in flight is measured on one core, all sides.
+    With one call in flight, the measurement is mostly wake-up latency. That is 130 to 170 µs across cores and 8 µs on
+    the same core, and the scheduler picks either. So all sides use a single core in that case.
     """
     available = sorted(os.sched_getaffinity(0))
     return tuple(available[:1] if concurrency == 1 else available)
 
 
 def progress(text: str) -> None:
-    """A line for whoever waits."""
+    """Prints a progress line to standard error."""
     print(text, file=sys.stderr, flush=True)

@@ -1,8 +1,8 @@
-"""Longest time in which a request keeps a node from answering others, for entries at the limits of their types.
+"""The longest stall of a node's loop per request, for entries at the size limits of their types.
 
-Each case is a data type. An entry of it is filled by updates of as many operations as are allowed, and then asked for
-in every way, some types by calls of an actor too. A line has the longest hold of the node that was asked and, as far as
-it takes part, of its peer, both in processor time. `join` starts a node that gets all of it.
+Each case is a data type. An entry is filled by updates with the maximum number of operations, and is then requested in
+every way, for some types also through an actor. A line reports the longest stall, in CPU time, of the requested node
+and of its peer if that takes part. `join` starts a new node that receives all the data.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from crdtmesh.sdk.state import EntryUpdate
 
 _TIMEOUT_S: Final = 120.0
 
-# After a request: until its row, its push and what follows from them are worked off.
+# Time after a request for its row, its push and any follow-up work to finish.
 _REST_S: Final = 1.5
 
-# With their text and its name in a map, some 3.5 MiB.
+# About 3.5 MiB in a map, including each element's text and key.
 _ELEMENTS: Final = 28_000
 _NUMBERS: Final = tuple(range(100_000))
 _TEXT: Final = "a text of some length, as people write them when they have something to tell"
@@ -42,7 +42,7 @@ _PASTED_BYTES: Final = 7 * 1024 * 1024
 
 def _typed(*texts: str) -> list[Operation]:
     """What a Yjs editor sends when somebody types these texts, one after the other."""
-    from pycrdt import Doc, Text  # an extra, which the other cases do without
+    from pycrdt import Doc, Text  # an optional dependency that only this case needs
 
     document: Doc[Any] = Doc()
     updates: list[bytes] = []
@@ -87,7 +87,7 @@ CASES: Final = tuple(MADE)
 
 
 class _Nodes:
-    """Nodes that note their longest holds."""
+    """Nodes that record their longest stalls."""
 
     def __init__(self, children: Children) -> None:
         self._children = children
@@ -96,9 +96,9 @@ class _Nodes:
         self.addresses: list[str] = []
 
     def start(self, actors: str | None = None) -> None:
-        """One more, which gets what the others have; with a host of these actors."""
+        """Starts another node that joins the others, optionally with a host for these actors."""
         name = f"node-{len(self._files)}"
-        # In memory: who writes to a page of a file on disk waits while that is synced.
+        # Use a memory file, because writing to a mapped file on disk blocks while it is synced.
         file = Path(f"/proc/{os.getpid()}/fd/{os.memfd_create(name)}")
         file.write_bytes(bytes(FIGURE.size))
         os.environ[VARIABLE] = str(file)
@@ -108,7 +108,7 @@ class _Nodes:
         self.addresses.append(str(server.ready["grpc"]))
 
     def take_ms(self) -> list[float]:
-        """The longest hold of each since the last call."""
+        """Returns each node's longest stall since the last call."""
         found = [1e3 * FIGURE.unpack(file.read_bytes())[0] for file in self._files]
         for file in self._files:
             with file.open("r+b") as opened:
@@ -117,7 +117,7 @@ class _Nodes:
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """A line for each way to ask for an entry of each type, and for each node that takes part."""
+    """Yields a line for each type, each kind of request and each node that takes part."""
     nodes = _Nodes(children)
     nodes.start("benchmarks.long_actors:system")
     nodes.start()
@@ -125,7 +125,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
         if options.wants(case):
             yield from run_loop(_lines(nodes, case))
     nodes.start()
-    nodes.take_ms()  # a node that starts answers nobody yet
+    nodes.take_ms()  # ignore the stalls of startup, when the node serves no requests yet
     run_loop(asyncio.sleep(10 * _REST_S))
     yield from _told("all types", "join", nodes.take_ms())
 

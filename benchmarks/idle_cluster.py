@@ -1,8 +1,8 @@
-"""Idle cost: processor time of a node that has nothing to do.
+"""Idle cost: the CPU time of a node that has nothing to do.
 
-`membership` is one of 50 agents that do nothing else, in one process and on one loop. `node` is one of 15 whole nodes,
-a process each. Both are on sockets of loopback, with the defaults of production. The figure is the processor time of
-all over their number, in percent of one core; there is nothing to compare it with.
+`membership` runs 50 gossip agents on one loop in one process. `node` runs 15 full nodes, each in its own process. Both
+use loopback sockets and production defaults. The figure is the mean CPU use per agent or node, in percent of one core.
+There is no baseline.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SETTLE_S: Final = 10.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """A line for each case; samples take five times `options.seconds`, for a node's work comes once a second."""
+    """Yields a line per case. Samples take five times `options.seconds`, because a node works only once a second."""
     if options.wants("membership"):
         server = children.server("idle-cluster", ("benchmarks.idle_cluster", str(NODES)))
         yield _line("membership", "gossip.Agent", [server.pid], NODES, options)
@@ -75,7 +75,7 @@ async def _measure(pids: Sequence[int], seconds: float) -> float:
 
 
 async def cluster(nodes: int) -> None:
-    """Runs that many agents until the process is ended; ready when each knows all and has settled."""
+    """Runs this number of agents until terminated. Reports ready once all know each other and have settled."""
     loopback = Endpoint("127.0.0.1", 0)
     async with contextlib.AsyncExitStack() as stack:
         agents = [await stack.enter_async_context(Agent(AgentConfig(name="n0", bind=loopback)))]

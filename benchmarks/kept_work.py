@@ -1,12 +1,12 @@
 """Durable work on three nodes with production defaults: calls, schedules, messages, events, a mirror.
 
-`kept_call` calls an action that asks for an effect with `keep=True`, against the same with a plain effect and a call
-without one; a sample ends when all effects were made. `schedules` has 10,000 schedules that are due each minute: the
-seconds from a minute's beginning until all have run. `backlog` publishes 100,000 messages of 100 bytes for a
-subscription that nobody reads: the most that a node's memory grows by; then all are read. `mirror` writes `--keys`
-entries to one node, half of them instances of one template: the seconds until `crdtmesh mirror` has them, and how far
-it is behind after 2,000 changes a second. `emit` has an actor of one node emit an event, against one that makes the
-same change of its state itself.
+`kept_call` calls an action that requests an effect with `keep=True`, against a plain effect and against no effect. A
+sample ends when all effects have run. `schedules` has 10,000 schedules that are due every minute, and measures the time
+from the start of a minute until all have run. `backlog` publishes 100,000 messages of 100 bytes to a subscription
+without a reader, measures a node's peak memory growth, and then reads them all. `mirror` writes `--keys` entries to one
+node, half of them instances of one template. It measures the time until `crdtmesh mirror` has them, and its lag at
+2,000 changes per second. `emit` compares an actor that emits an event with one that changes its state directly, on one
+node.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ def _events(children: Children, options: Options) -> Iterator[Line]:
 
 
 async def client(job: Job) -> Sample:
-    """Has counters incremented by effects; the time until the last one is made counts, too."""
+    """Increments counters through effects. The time includes waiting for the last effect."""
     async with Client(job.address) as mesh:
         await _ready(mesh)
         before, asked = await _counted(mesh), 0
@@ -128,7 +128,7 @@ async def _schedules(cluster: Cluster) -> Line:
             await mesh.schedule(SYSTEM_NAME, f"shelf-{number}", "tick", number, cron="* * * * *", parent=SHELF)
 
         await _each(SCHEDULES, schedule, "schedules")
-        # Those that were due while others were being made have run when a second passes without one.
+        # Schedules that became due during the setup have all run once the count is stable for a second.
         before = -1
         while before != (before := await _counted(mesh)):  # noqa: ASYNC110 - they are counted at other nodes, too
             await asyncio.sleep(1)
@@ -196,7 +196,7 @@ async def _mirror(address: str, file: Path, keys: int) -> list[Line]:
 
 
 async def _behind(mesh: Client, file: Path) -> float:
-    """Changes entries at a fixed rate; how long after the last change the file has all of them."""
+    """Changes entries at a fixed rate, and returns the mirror's lag after the last change."""
     began_s, count = time.perf_counter(), _CHANGES_S * CHANGES_PER_S
 
     async def change(number: int) -> None:
@@ -221,7 +221,7 @@ async def _ready(mesh: Client) -> None:
 
 
 async def _each(count: int, do: Callable[[int], Awaitable[None]], what: str) -> None:
-    """Does something for each number below a count, IN_FLIGHT at a time."""
+    """Calls `do` for each number below `count`, with IN_FLIGHT calls at a time."""
     numbers = iter(range(count))
 
     async def worker() -> None:

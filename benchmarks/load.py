@@ -1,7 +1,7 @@
 """The client side of a benchmark: a process that puts a load on a server and reports one sample.
 
-Every client, of a base or of the subject, goes through `run_client` and `drive`, so that both sides have the same loop,
-the same timing and the same placement. Started by `benchmarks.processes`.
+All clients, of baselines and of the subject, use `run_client` and `drive`, so that they have the same loop, timing and
+CPU affinity. `benchmarks.processes` starts them.
 """
 
 from __future__ import annotations
@@ -34,16 +34,16 @@ WARMUP_S: Final = 0.2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Job:
-    """What a client process is asked to do.
+    """The task of a client process.
 
     Attributes:
-        address: of the server, in the form the client understands.
-        concurrency: operations in flight.
-        seconds: length of the measured part, in seconds.
-        actors: over how many actors the calls go.
-        case: what to do, where a client can do several things.
-        server_pids: processes whose CPU, with that of their children, is the server's.
-        cpus: processors to stay on; empty for all.
+        address: the server's address, in the client's format.
+        concurrency: the number of operations in flight.
+        seconds: the length of the measured part.
+        actors: the number of actors that the calls are spread over.
+        case: selects the work, if the client supports several kinds.
+        server_pids: the processes whose CPU time, including their children's, counts as the server's.
+        cpus: the CPUs to pin to, or empty for all.
     """
 
     address: str = ""
@@ -136,7 +136,7 @@ async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
 
 
 def time_repeated(once: Callable[[], None], operations: int, job: Job) -> Sample:
-    """Repeats for `job.seconds` what does not wait; the rate is by CPU time. `once` carries out so many operations."""
+    """Repeats CPU-bound work for `job.seconds`, and rates it by CPU time. Each call of `once` does `operations`."""
     until_s = time.perf_counter() + job.seconds
     began_s = time.process_time()
     rounds = 0
@@ -147,7 +147,7 @@ def time_repeated(once: Callable[[], None], operations: int, job: Job) -> Sample
 
 
 def payload(number: int) -> bytes:
-    """A payload of PAYLOAD_BYTES that no other call has: a reply to another call is noticed."""
+    """Returns a unique payload of PAYLOAD_BYTES, so that a reply to the wrong call is detected."""
     return b"%0*d" % (PAYLOAD_BYTES, number)
 
 
@@ -176,5 +176,5 @@ def run_loop(main: Coroutine[Any, Any, T]) -> T:
 
 
 def announce(**where: object) -> None:
-    """Tells the harness that this server takes calls, and where; the same form as `crdtmesh up --format json`."""
+    """Prints this server's ready line and addresses for the harness, in the format of `crdtmesh up --format json`."""
     print(json.dumps({"event": "ready", "pid": os.getpid(), **where}), flush=True)

@@ -1,11 +1,11 @@
-"""A call through a node to an actor on its host, against a bare unary echo and the feature-less two-hop skeleton.
+"""A call through a node to an actor on its host, against a bare unary echo and the two-hop skeleton.
 
-The subject is `crdtmesh up` with production defaults and its data on disk, a host that it starts, and the SDK's client
-over one batched stream. `echo` is a stateless action; `counter_durable` increments a PN-counter and is answered when
-the increment is on this node's disk; `opaque_durable` replaces an opaque state, which a majority, here this node, must
-have on its disk; `event_durable` emits an event that does the same; `state_read` asks for a counter, which the node
-answers without the host. Calls go round over 256 actors; `..._one_actor` sends all to one, which is serial by its
-nature. `unary_invoke` is the echo by Spawn's own messages, one unary call each.
+The subject is `crdtmesh up` with production defaults and data on disk, its own host, and the SDK's client over one
+batched stream. `echo` is a stateless action. `counter_durable` increments a PN-counter and replies once that is on this
+node's disk. `opaque_durable` replaces an opaque state, which a majority (here this node) must have on disk, and
+`event_durable` does the same by emitting an event. `state_read` reads a counter, which the node answers without the
+host. Calls rotate over 256 actors, except in `..._one_actor`, where one actor runs them serially. `unary_invoke` is the
+echo with Spawn's own messages and one unary call each.
 """
 
 from __future__ import annotations
@@ -53,12 +53,12 @@ UNARY_ECHO: Final = "bare unary echo"
 TWO_HOP: Final = "two-hop skeleton"
 
 COMMAND: Final = ("benchmarks.local_call", "client")
-# From a ready node to its host's registration: the host is a Python process that imports gRPC.
+# Time from a ready node to its host's registration. The host is a Python process that has to import gRPC.
 _HOST_TIMEOUT_S: Final = 20.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases against one node; every case has the bare unary echo as a base, those over a stream both bases."""
+    """Runs all cases against one node. The unary echo is a baseline for all, and the skeleton for streamed cases."""
     bases = {UNARY_ECHO: base_side(children, "unary_echo", "serve"), TWO_HOP: base_side(children, "two_hop", "node")}
     node = start_node(children, "local", actors="benchmarks.actors:system")
     for case in CASES:
@@ -108,7 +108,7 @@ async def _echoes(job: Job, mesh: Client) -> Sample:
 
 
 async def _increments(job: Job, mesh: Client) -> Sample:
-    """Nobody else counts, so the replies of an actor are its successive counts, and it ends at their number."""
+    """This is the only writer, so an actor's replies must be successive counts that end at the number of calls."""
     names = COUNTERS[: job.actors]
     before = await asyncio.gather(*(mesh.invoke(SYSTEM_NAME, name, "read") for name in names))
     calls = [0] * len(names)
@@ -128,14 +128,14 @@ async def _increments(job: Job, mesh: Client) -> Sample:
 
 
 async def _replacements(job: Job, mesh: Client, names: Sequence[str] = NOTES) -> Sample:
-    """Nobody else writes, so each reply is what the call before it to the same actor sent."""
+    """This is the only writer, so each reply must be the text of the previous call to the same actor."""
     names = names[: job.actors]
     before = [await mesh.invoke(SYSTEM_NAME, name, "read") for name in names]
     gates = [asyncio.Lock() for _ in names]
 
     async def call(number: int) -> None:
         sent, actor = payload(number).decode(), number % job.actors
-        # Calls of one actor that are in flight together come in some order.
+        # Concurrent calls of one actor could arrive in any order.
         async with gates[actor]:
             verify(before[actor], await mesh.invoke(SYSTEM_NAME, names[actor], "write", sent))
             before[actor] = sent

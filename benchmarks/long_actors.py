@@ -1,4 +1,4 @@
-"""Actors whose states get long, one for each of some types; its name is the type's, as is the key of its state."""
+"""Actors with large states, one per data type. The actor and its state's key are named after the type."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _declare(kind: type[LiveState], change: Callable[[Any, str], None]) -> None:
     class Long:
         @action
         def put(self, ctx: Context[Any], mark: str, count: int) -> int:
-            """Puts so many texts into the state."""
+            """Puts `count` texts into the state."""
             for number in range(count):
                 change(ctx.state, f"{mark} {number}")
             return count

@@ -1,11 +1,10 @@
-"""Many actors: what a node pays to activate them, to keep idle ones in memory, and how evenly nodes share them.
+"""Many actors: the cost of activation, the memory of idle actors, and how evenly nodes share them.
 
-The production replica and runtime in one process, with one host and a disk that is done at once, so the figures are the
-node's own, without the memory of a host. `activate` calls instances of a template that were
-never called before, 20,000 of them; its base calls actors that are in memory already. An instance
-is remembered and has a state, as after its first turn, so its bytes are those of its entries too: `idle_bytes` with
-them, `idle_activation_bytes` of the activation alone, which is what passivation gives back. `spread` is the largest
-share of 100,000 actors that one of 4 nodes gets, over an even one.
+The production replica and runtime run in one process with a fake host and an instant disk, so the figures exclude the
+host's memory. `activate` calls 20,000 new instances of a template, and its baseline calls actors that are already
+active. `idle_bytes` is the memory of an idle instance including its entries. `idle_activation_bytes` is the activation
+alone, which passivation frees. `spread` is the largest share of 100,000 actors that one of 4 nodes gets, relative to an
+even share.
 """
 
 from __future__ import annotations
@@ -92,7 +91,7 @@ class Node:
         self._calls = 0
         self._cores = Cores(lambda name, value: b"")
         self.runtime = self._cores.runtime
-        # It is a majority by itself.
+        # As the only voter, this node is a majority.
         self._cores.replica.update(voters_key(MESH_SYSTEM), [Operation("add", ("node",))], ticket=None, wall_ms=1)
         template = ActorDefinition(
             address=ActorAddress(_SYSTEM, _TEMPLATE),
@@ -104,7 +103,7 @@ class Node:
         self.runtime.host_connected(HOST, [template])
 
     def call(self, numbers: range) -> None:
-        """One call of each of these instances, answered and made durable."""
+        """Calls each of these instances once, and completes the turns and commits."""
         first, self._calls = self._calls, self._calls + len(numbers)
         content = payload(first)
         calls = [
@@ -128,7 +127,7 @@ class Node:
         verify([len(numbers)] * 2, [turns, replies])
 
     def fill(self, count: int) -> float:
-        """Calls so many instances, so that all are in memory; the processor time it took, in seconds."""
+        """Activates `count` instances, and returns the CPU time in seconds."""
         began_s = time.process_time()
         for first in range(0, count, IN_FLIGHT):
             self.call(range(first, min(first + IN_FLIGHT, count)))
@@ -137,7 +136,7 @@ class Node:
         return took_s
 
     def empty(self) -> None:
-        """Puts all of them out of memory."""
+        """Passivates all instances."""
         while self.runtime.active:
             self.runtime.relieve()
         self._cores.work()

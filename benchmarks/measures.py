@@ -23,12 +23,11 @@ class Sample:
     """One run of one side.
 
     Attributes:
-        rate: operations per second; for a case named `..._bytes`, bytes per operation instead.
-        server_cpu: CPU of the serving processes, their children included, in percent of one core; None when the work
-            has no server.
-        cpu_us: CPU of an operation in microseconds, of all processes of the side, client included. It holds on a
-            machine that others load, where rates show what they left; None when the work has no server.
-        p50_ms: median latency of an operation; None when operations are not timed one by one. Likewise `p99_ms`.
+        rate: operations per second or, for a case named `..._bytes`, bytes per operation.
+        server_cpu: CPU use of the servers and their children, in percent of one core. None without a server.
+        cpu_us: CPU time per operation in microseconds, over all processes including the client. Unlike the rate, it
+            stays meaningful on a loaded machine. None without a server.
+        p50_ms, p99_ms: latency percentiles, or None if operations are not timed individually.
     """
 
     rate: float
@@ -38,7 +37,7 @@ class Sample:
     p99_ms: float | None = None
 
     def __post_init__(self) -> None:
-        """Refuses a rate that no ratio can be made of."""
+        """Rejects a rate from which no ratio can be computed."""
         if not (math.isfinite(self.rate) and self.rate > 0):
             raise ValueError(f"rate > 0 expected, got {self.rate}")
 
@@ -54,10 +53,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Ratio:
-    """Subject over base, round by round.
+    """The ratio of subject to baseline, computed per round.
 
-    The two sides of one round ran next to each other, so a machine that slows down for a while moves both: the median
-    over rounds holds where the rates themselves wander.
+    The two sides of a round run back to back, so a temporary slowdown affects both. The median ratio is therefore
+    stable even if the rates are not.
     """
 
     median: float
@@ -79,22 +78,22 @@ class Ratio:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Line:
-    """One line of the answer; a field that a case does not have is null.
+    """One line of results. Fields that do not apply to a case are null.
 
     Attributes:
-        bench: name of the benchmark.
-        case: what is done.
-        base: name of the base; None when there is nothing to compare with.
-        subject: name of what is measured.
-        concurrency: operations in flight.
-        ratio: subject over base.
-        base_rate: median rate of the base; see `Sample.rate`. Likewise `subject_rate`.
-        server_cpu: of the subject; see `Sample.server_cpu`. Likewise `p50_ms` and `p99_ms`, medians over the rounds.
-        python: version of the interpreter.
-        cores: processors of the machine.
-        base_cpu_us: median of the base; see `Sample.cpu_us`. Likewise `subject_cpu_us`.
-        base_p50_ms: median latency of the base.
-        unit: of the rates; None for bytes in a case that is named so, and for operations a second in others.
+        bench: the benchmark's name.
+        case: the case's name.
+        base: the baseline's name, or None if there is no baseline.
+        subject: the name of what is measured.
+        concurrency: the number of operations in flight.
+        ratio: the subject divided by the baseline.
+        base_rate, subject_rate: the median rates; see `Sample.rate`.
+        server_cpu, p50_ms, p99_ms: the subject's medians over the rounds; see `Sample`.
+        python: the interpreter's version.
+        cores: the machine's number of CPUs.
+        base_cpu_us, subject_cpu_us: the median CPU times; see `Sample.cpu_us`.
+        base_p50_ms: the baseline's median latency.
+        unit: the unit of the rates. None means bytes for a case named `..._bytes`, and otherwise operations per second.
         compiled: whether the subject had compiled cores.
     """
 
@@ -122,7 +121,7 @@ class Line:
         return json.dumps(_rounded(dataclasses.asdict(self)))
 
     def to_text(self) -> str:
-        """The line for a reader."""
+        """Formats the line for people."""
         parts = [f"{self.bench:15} {self.case:26} {self.concurrency:4} in flight"]
         if self.ratio is not None:
             parts.append(f"x{self.ratio.median:.3g} [{self.ratio.min:.3g}, {self.ratio.max:.3g}] of {self.base}")
@@ -174,7 +173,7 @@ def compare(
 
 
 def median_of(values: Sequence[float | None]) -> float | None:
-    """The median of the values that are there; None when none is."""
+    """Returns the median of the values that are not None, or None if there are none."""
     present = [value for value in values if value is not None]
     return statistics.median(present) if present else None
 

@@ -1,16 +1,16 @@
-"""Bytes on a mesh: 15 replicas with small updates, against full states, plain deltas, and deltas with BP and RR.
+"""Network bytes of 15 replicas with small updates, against full states, plain deltas, and deltas with BP and RR.
 
-The micro-workloads of the ICDE 2019 paper on synchronising state-based types: each replica does one update in each of
-100 rounds, adding an element of its own to a set, incrementing a counter, or changing its share of 10, 30, 60 or 100 %
-of a map's 1,000 keys; then rounds follow until all agree. The bases send to their neighbours once a round, in a tree or
-a mesh of four neighbours. The production core is measured in both of its ways: with links between all, over which each
-update leaves at once for every peer, as by default; and (`linked`) with the links of the bases and no others, over
-which updates are passed on once a second (`push_interval_ns`), as those of the bases are. Its digests, vectors and
-audits are counted too, from the moment in which its links come up, three seconds before the first update.
+These are the micro-benchmarks of the ICDE 2019 paper on synchronising state-based CRDTs. In each of 100 rounds, each
+replica adds a unique element to a set, increments a counter, or changes its share of 10, 30, 60 or 100 % of a map's
+1,000 keys. Further rounds follow until all converge. The baselines send to their neighbours once per round, in a tree
+or in a mesh with four neighbours. The production core is measured in two modes. By default, all nodes are linked and
+each update is pushed to every peer immediately. In `linked`, it has only the baselines' links and, like them, forwards
+updates once per second (`push_interval_ns`). Its digests, vectors and audits are counted too, from when its links come
+up three seconds before the first update.
 
-All sides use the same codec and framing. That a push is described by an earlier one is part of our protocol, so the
-bases send whole messages; the last of them is counted a second time with that added. Figures are bytes for each update;
-less is better. Nothing is random: one run is the result.
+All sides use the same codec and framing. Compressing a push against an earlier push is part of our protocol, so the
+baselines send whole messages. The last baseline is also counted with that compression. Figures are bytes per update
+(less is better). The benchmark is deterministic, so one run is enough.
 
 Source: Enes, Almeida, Baquero, Leitao, ICDE 2019, section on micro-benchmarks.
 """
@@ -65,13 +65,13 @@ Share = Callable[[int, int], list[Operation]]
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """What is updated, and how.
+    """The updates of one benchmark case.
 
     Attributes:
-        type_name: of the one entry.
-        share: what each node does in each round.
-        alike: rounds whose messages have the same size, once updates of all nodes are in flight. Of so many, a base
-            encodes one. Encoding all of the maps' would take half an hour.
+        type_name: the type of the only entry.
+        share: each node's operations in each round.
+        alike: the number of rounds whose messages have the same size in the steady state. A baseline encodes only one
+            of them, because encoding all rounds of the maps would take half an hour.
     """
 
     type_name: str
@@ -80,7 +80,7 @@ class Workload:
 
 
 def _map_share(percent: int) -> Share:
-    """Each node has its own part of so many percent of the keys, which it changes in each round."""
+    """Divides this percentage of the keys among the nodes. Each node changes its keys in every round."""
     keys = [f"key-{number:03}" for number in range(MAP_KEYS * percent // 100)]
     return lambda node, _: [Operation("increment", (key, 1)) for key in keys[node::NODES]]
 
@@ -111,7 +111,7 @@ _BASES: Final[Mapping[str, type[FullState]]] = {
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases, each side in a process of its own; the production core with all links serves both topologies."""
+    """Runs all cases, each side in its own process. The fully linked production run serves both topologies."""
     runs: list[tuple[dict[str, Future[_Run]], dict[str, Future[tuple[int, int, Any]]]]] = []
     with ProcessPoolExecutor(mp_context=multiprocessing.get_context("spawn")) as executor:
         for name in WORKLOADS:
@@ -131,7 +131,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 def _compared(ours: Mapping[str, Future[_Run]], bases: Mapping[str, Future[tuple[int, int, Any]]]) -> Iterator[Line]:
-    """The production core, by case, against each base over a topology."""
+    """Compares each production run with each baseline for one topology."""
     for label, base in bases.items():
         whole, abridged, base_value = base.result()
         sizes = {label: whole}
@@ -155,11 +155,11 @@ def _compared(ours: Mapping[str, Future[_Run]], bases: Mapping[str, Future[tuple
 
 
 def _production(name: str, topology: str = "") -> _Run:
-    """Bytes until all agree, and what they agree on.
+    """Runs the production core until it converges, and returns the bytes sent and the final value.
 
     Args:
-        name: of the workload, an update of each a second.
-        topology: of the links over which updates are passed on; if it is empty, all are linked, and nothing is held.
+        name: the workload, which makes one update per node and second.
+        topology: the links that forward updates. If empty, all nodes are linked and push immediately.
     """
     workload = WORKLOADS[name]
     links = TOPOLOGIES[topology] if topology else ALL
@@ -198,7 +198,7 @@ def _production(name: str, topology: str = "") -> _Run:
 
 
 def _wall_ms(turn: int) -> int:
-    """What clocks show in a round: each message says it."""
+    """Returns the wall clock of a round, which each message carries."""
     return WALL_MS + 1_000 * turn
 
 
@@ -238,11 +238,11 @@ def _taken(replica: Replica, now_ns: int) -> list[SendTo]:
     return sent
 
 
-# --- the bases
+# --- the baselines
 
 
 def _baseline(side: type[FullState], name: str, topology: str) -> tuple[int, int, Any]:
-    """Bytes until nobody has anything to send, those with abridged messages, and what all read then."""
+    """Runs a baseline until it is quiet. Returns its bytes without and with compression, and the final value."""
     workload, neighbours = WORKLOADS[name], TOPOLOGIES[topology]
     contents = _Contents(workload)
     nodes = [side() for _ in range(NODES)]
@@ -258,7 +258,7 @@ def _baseline(side: type[FullState], name: str, topology: str) -> tuple[int, int
         is_steady = _SPREADING <= turn < ROUNDS - _SPREADING
         weight = workload.alike if is_steady else 1
         for source, messages in enumerate(outgoing):
-            # One that goes to several neighbours is encoded once.
+            # A message for several neighbours is encoded once.
             is_counted = not is_steady or turn % weight == 0
             encoded = {each: contents.encoded(each, turn) for each in set(messages.values()) if is_counted}
             for destination, message in messages.items():
@@ -272,7 +272,7 @@ def _baseline(side: type[FullState], name: str, topology: str) -> tuple[int, int
 
 
 class _Contents:
-    """What updates are: deltas. None of these workloads looks at what others did, so each node makes its own alone."""
+    """The deltas of all updates. No workload depends on other nodes' updates, so each node computes its own."""
 
     def __init__(self, workload: Workload) -> None:
         self._workload = workload
@@ -290,7 +290,7 @@ class _Contents:
                     state = self._joined((delta,), state)
                     made.append(delta)
                 self._deltas[node, turn] = self._joined(made)
-        # Joins made lately: most messages hold all of one of them.
+        # A cache of recent joins, because most messages are a superset of one of them.
         self._joins: dict[Message, Delta[Any]] = {}
 
     def _joined(self, group: Iterable[Delta[Any]], into: Delta[Any] | None = None) -> Delta[Any]:
@@ -311,7 +311,7 @@ class _Contents:
         return joined
 
     def value(self, message: Message) -> Any:
-        """What somebody reads who has these updates."""
+        """Returns the value of a replica that has these updates."""
         return self._type.value(self._join_of(message).store)
 
     def encoded(self, message: Message, turn: int) -> bytes:
@@ -324,7 +324,7 @@ class _Contents:
 
 
 class _Link:
-    """Counts the payloads of messages one way between two neighbours, as they are and abridged."""
+    """Counts the payload bytes in one direction between two neighbours, without and with compression."""
 
     def __init__(self) -> None:
         self.whole = self.abridged = 0
@@ -332,7 +332,7 @@ class _Link:
         self._compressor.begin("neighbour")
 
     def send(self, message: bytes, weight: int) -> None:
-        """One message, counted so many times."""
+        """Counts one message `weight` times."""
         whole = split(message, 0)
         push = self._compressor.compress(message)
         self.whole += weight * sum(map(len, whole))

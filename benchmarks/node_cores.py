@@ -1,10 +1,9 @@
-"""Cores of a node alone: what a call costs the production replica and runtime, driven in process without I/O.
+"""The CPU cost of a call in the production replica and runtime, driven in process without I/O.
 
-Between `local_call` and a profile: no stream, no host, no disk, so the figure is processor time of the cores and of
-nothing else, and moves by what is changed in them. Calls come in as tuples, IN_FLIGHT of them at a time over 256
-actors; every turn is answered, every group of records is persisted at once, every reply is counted. `echo` has no
-state, `counter_durable` increments a PN-counter, `set_durable` adds to an add-wins set of up to 50 elements. There is
-no base: the rate is calls per second of processor time.
+Unlike `local_call`, this has no stream, host or disk, so the figure reflects only changes in the cores. Calls arrive as
+tuples, IN_FLIGHT at a time over 256 actors. Every turn is answered, every commit group is persisted immediately, and
+every reply is counted. `echo` has no state, `counter_durable` increments a PN-counter, and `set_durable` adds to an
+add-wins set of up to 50 elements. There is no baseline. The rate is calls per second of CPU time.
 """
 
 from __future__ import annotations
@@ -82,7 +81,7 @@ class Node:
         )
 
     def round(self, count: int) -> None:
-        """So many calls at once: taken, handed out, answered, made durable and replied to."""
+        """Runs `count` concurrent calls through dispatch, result, commit and reply."""
         cores = self._cores
         calls = range(self._calls, self._calls + count)
         self._calls += count

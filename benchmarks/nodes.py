@@ -1,7 +1,6 @@
 """Real nodes for benchmarks: `crdtmesh up` in a process of its own, production defaults, data on disk.
 
-Only names, free ports and the lack of discovery are set. Links are plain TCP on loopback, as they are there without
-certificates.
+The only settings are names, free ports and disabled discovery. Without certificates, links are plain TCP on loopback.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ def start_node(
     arguments: Sequence[str] = (),
     module: str = "crdtmesh.cli",
 ) -> Server:
-    """Starts a node, and a host beside it if asked.
+    """Starts a node and, optionally, its host.
 
     Args:
-        children: what ends it.
-        name: of the node.
-        actors: `MODULE:SYSTEM` to host.
+        children: owns the process and stops it.
+        name: the node's name.
+        actors: the `MODULE:SYSTEM` to host.
         join: gossip addresses of members.
-        arguments: further ones of `up`.
-        module: whose command line is started.
+        arguments: further arguments of `up`.
+        module: the module that provides the command line.
 
     Returns:
         The server; `ready` has its addresses under `grpc`, `http`, `gossip` and `links`.

@@ -1,13 +1,15 @@
 """Replicated, durable counters on three nodes: ours against Redis, NATS JetStream and Pekko Distributed Data.
 
-`local` increments are acknowledged from the disk of one node, `majority` ones from two of three; both go round over 256
-counters, and end at their sums. `seen` is the time from an increment's start at one node until a client of another node
-reads it. `outage` kills the node whose loss costs most while a client of each node increments without a break: it has
-the longest pause that any of them saw, and how many acknowledged increments were missing when the node was back.
+`local` increments are acknowledged once they are on one node's disk, and `majority` increments on two of three. Both
+rotate over 256 counters and verify the sums. `seen` is the time from the start of an increment at one node until a
+client of another node reads it. `outage` kills the most important node while a client of each node increments
+continuously. It reports the longest pause of any client, and how many acknowledged increments are missing after the
+node returns.
 
-Each system is called as its users do in Python, and configured to sync before it answers; see `benchmarks.systems`. A
-system whose programs or packages are not installed is left out, with a message. Ours runs a handler for each increment,
-but in the case `redis_state`. The cases for jobs and durable messages are described in `benchmarks.queues`.
+Each system is called through its usual Python client, and is configured to sync before it responds; see
+`benchmarks.systems`. A system that is not installed is skipped with a message. Our side runs a handler for each
+increment, except in the case `redis_state`. The cases for jobs and durable messages are described in
+`benchmarks.queues`.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ _SAME_READS: Final = 10
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases against each system that is installed, whose nodes run beside ours and nobody else's."""
+    """Runs all cases against each installed system. Only one other system runs at a time."""
     ours = _module(OURS)
     for name, levels in SYSTEMS.items():
         cases = [case for case in COUNTER_CASES if case.startswith(name) and options.wants(case)]
@@ -120,7 +122,7 @@ def _rates(children: Children, options: Options, clusters: dict[ModuleType, Clus
 
 
 async def client(job: Job) -> Sample:
-    """Increments for a while, and looks that all are there."""
+    """Increments for a while, and verifies that no increment is missing."""
     module = _module(sys.argv[1])
     counters: Counters = await module.connect(job.address.split(","), 0, is_majority=job.case.endswith("majority"))
     names = COUNTERS[: job.actors]
@@ -188,7 +190,7 @@ def _compared(clusters: dict[ModuleType, Cluster], case: str, samples: dict[str,
 
 
 class _Writer:
-    """Increments a counter of its own without a break."""
+    """Increments its own counter continuously."""
 
     def __init__(self, counters: Counters, name: str) -> None:
         self.counters, self.name = counters, name
@@ -198,7 +200,7 @@ class _Writer:
         self._is_over = False
 
     async def run(self) -> None:
-        """Until `stop_s`; not until a cancellation, which client libraries lose at times."""
+        """Runs until `stop_s` is called. A flag is used because client libraries sometimes swallow a cancellation."""
         while not self._is_over:
             try:
                 await self.counters.increment(self.name)
@@ -240,7 +242,7 @@ async def _outage(module: ModuleType, cluster: Cluster) -> tuple[float, int]:
     clients = [await module.connect(cluster.addresses, number, is_majority=False) for number in range(NODES)]
     for name in names:
         await clients[0].increment(name)
-    before = await _agreed(module, cluster, names)  # so the nodes do follow each other
+    before = await _agreed(module, cluster, names)  # this shows that the nodes replicate to each other
     writers = [_Writer(counters, name) for counters, name in zip(clients, names, strict=True)]
     async with asyncio.TaskGroup() as group:
         for writer in writers:
@@ -271,7 +273,7 @@ async def _served_again(writers: Sequence[_Writer]) -> None:
 
 
 async def _agreed(module: ModuleType, cluster: Cluster, names: Sequence[str]) -> list[int]:
-    """What all nodes read, once they read the same for a while."""
+    """Waits until all nodes have read the same counts for a while, and returns them."""
     async with asyncio.timeout(_AGREED_TIMEOUT_S):
         clients = [await module.connect(cluster.addresses, number, is_majority=False) for number in range(NODES)]
         same = 0

@@ -1,7 +1,7 @@
 """Processes of a benchmark: servers that stay for all of it, and a client for every sample.
 
-Every process is the leader of a session of its own, so that ending it ends what it started. `Children` ends them all
-in every case, Ctrl-C included.
+Every process leads its own session, so that its descendants can be killed with it. `Children` always stops them all,
+also after Ctrl-C.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ from benchmarks.measures import Sample
 ROOT: Final = Path(__file__).resolve().parent.parent
 
 READY_TIMEOUT_S: Final = 30.0
-# What a client may take beyond its measured time: imports, connecting, the closing checks.
+# A client's extra time beyond the measurement, for imports, connecting and the final checks.
 CLIENT_GRACE_S: Final = 60.0
 STOP_TIMEOUT_S: Final = 10.0
 
 
 class ChildFailed(Exception):
-    """A process of the benchmark ended or kept silent; the benchmark has no result."""
+    """A benchmark process exited or timed out, so the benchmark has no result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +133,7 @@ class Children:
         return Sample.from_json(out.strip().splitlines()[-1])
 
     def stop_all(self) -> None:
-        """Ends every process, clients before their servers: asks first, so that a node can drain, then kills."""
+        """Stops all processes, clients first. Sends SIGTERM so that a node can drain, and then SIGKILL."""
         for process in reversed(self._running):
             if process.poll() is None:
                 process.terminate()
@@ -158,7 +158,7 @@ class Children:
             process.terminate()
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(timeout=STOP_TIMEOUT_S)
-        # Grandchildren stay in the session of their leader; those that outlived it go with it.
+        # Kill the whole process group, to catch grandchildren that outlived the child.
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -166,12 +166,12 @@ class Children:
 
 
 def place(pids: Sequence[int], cpus: Sequence[int]) -> None:
-    """Keeps running processes, their children and all their threads on the given processors."""
+    """Pins running processes, their children and all their threads to the given CPUs."""
     for pid in pids:
         process = psutil.Process(pid)
         for each in (process, *process.children(recursive=True)):
             for thread in each.threads():
-                # A thread may end in between; new ones inherit the placement of their maker.
+                # A thread may exit meanwhile. New threads inherit their creator's affinity.
                 with contextlib.suppress(ProcessLookupError):
                     os.sched_setaffinity(thread.id, cpus)
 

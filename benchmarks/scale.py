@@ -1,12 +1,12 @@
-"""A million keys: a restart against a bare SELECT, memory for each key, an empty node that joins; and 15 busy nodes.
+"""A million keys: restart time, memory per key and the time for an empty node to join. Also 15 busy nodes.
 
-`restart` and `restart_memory_bytes` load a data directory that production has written, checkpoints and trimmed index
-included, in a process of its own; the base reads the rows of the same file into a dict, without checksums. What a node
-needs before it serves is all that is counted; entries are decoded later, when they are used, and `first_use` says how
-fast. `join` has a real node with these keys, and an empty one that joins it: keys for each second from the start of
-its process until it has all entries; then their digests have to be equal, and each shard to have come in one stream.
-`spread` simulates 15 nodes with 10,000 updates a second in all, on links of 0.5 to 2 ms and disks of 0.5 to 5 ms: the
-time from an update until the last node has it. `spread_copies` is how often each node gets an event.
+`restart` and `restart_memory_bytes` load a data directory that the production code wrote, with checkpoints and a
+trimmed index, in a separate process. The baseline reads the same file's rows into a dict, without checksums. Only the
+work before a node can serve is counted. Entries are decoded on first use, which `first_use` measures. `join` starts an
+empty node next to a real node with these keys, and reports keys per second from its process start until it has all
+entries. The digests must then be equal, and each shard must have arrived in one stream. `spread` simulates 15 nodes
+with a total of 10,000 updates per second, links of 0.5 to 2 ms and disks of 0.5 to 5 ms, and measures the time until
+the last node has an update. `spread_copies` is how often each node receives an event.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ _JOIN_TIMEOUT_S: Final = 1_800.0
 
 
 def key_of(number: int) -> EntryKey:
-    """Names as people write them, of three types."""
+    """Returns a realistic key of one of three types."""
     kinds = ("PNCounter", "ORSet", "LWWRegister")
     return EntryKey(SYSTEM, f"shelf-{number % 100:02}/item-{number:07}", kinds[number % 3])
 
@@ -89,7 +89,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 def fill(folder: Path, keys: int, *, node: str = "a", cluster: str = CLUSTER) -> None:
-    """A data directory of a node that has this many keys and is alone: what is in the log is in rows at the end."""
+    """Writes the data directory of a single node with this many keys, with the whole log checkpointed."""
     store = SqliteStore(
         SqliteOptions(directory=folder, node=node, cluster=cluster), lambda seq, error: verify(None, error)
     )
@@ -114,7 +114,7 @@ def fill(folder: Path, keys: int, *, node: str = "a", cluster: str = CLUSTER) ->
             flush()
     flush()
     for turn in (1, 2):
-        # Alone, it may forget all that is in the index; the next update has what is left written.
+        # A single node may trim its whole index. The next update then checkpoints the rest.
         replica.tick(now_ns=turn * 2 * options.index_age_ns, wall_ms=WALL_MS)
         replica.update(key_of(0), [operation_of(0)], ticket=None, wall_ms=WALL_MS)
         flush()
@@ -134,7 +134,7 @@ def _loaded(children: Children, options: Options, case: str, folder: Path) -> It
 
 
 async def client(job: Job) -> Sample:
-    """Loads a data directory, and says how fast, how large, or how fast it is then used."""
+    """Loads a data directory, and measures the load time, the memory or the first use."""
     kind, _, case = job.case.rpartition(" ")
     gc.collect()
     before = _resident_bytes()
@@ -172,7 +172,7 @@ def _load(folder: Path) -> Replica:
 
 
 def _used(held: dict[bytes, bytes] | Replica, count: int) -> Sample:
-    """Looks at 10,000 entries that nobody has looked at; the base at as many rows."""
+    """Reads 10,000 entries for the first time. The baseline reads the same number of rows."""
     rng = random.Random(1)
     wanted: list[Any] = rng.sample(
         sorted(held, key=repr) if isinstance(held, dict) else range(count), min(count, 10_000)
@@ -224,7 +224,7 @@ async def _known(address: str) -> StatusResponse:
 
 
 async def _complete(address: str, expected: StatusResponse) -> tuple[float, int]:
-    """Waits until a node has all entries, and compares them; when that was, and how many shards it took over whole."""
+    """Waits until a node has all entries, and compares them. Returns that time and the number of shard transfers."""
     async with grpc.aio.insecure_channel(address) as channel:
         deadline_s = time.monotonic() + _JOIN_TIMEOUT_S
         while _entries(await _status(channel, digests=False)) < _entries(expected):
@@ -259,7 +259,7 @@ class Spread:
     """Fifteen replicas in virtual time.
 
     Args:
-        updates: how many, at UPDATES_PER_S.
+        updates: the number of updates, which are made at UPDATES_PER_S.
 
     Attributes:
         latencies_ms: from each update until the last node had it.
@@ -275,7 +275,7 @@ class Spread:
         self._began_ns: dict[bytes, int] = {}
         self._missing: dict[bytes, int] = {}
         self._due: set[str] = set()
-        # By sender and receiver, when the last message arrives: a link keeps the order.
+        # The arrival time of each link's last message, to keep links in order.
         self._arrivals: dict[tuple[str, str], int] = {}
         self._updates = updates
         self._replicas = {
@@ -291,7 +291,7 @@ class Spread:
         }
 
     def run(self) -> None:
-        """All updates, and as long as it takes until all nodes have all of them."""
+        """Makes all updates, and runs until every node has them."""
         for name, replica in self._replicas.items():
             for peer in self._names:
                 if peer != name:
@@ -318,7 +318,7 @@ class Spread:
         self._wake(name)
 
     def _wake(self, name: str) -> None:
-        """A turn of the node's loop, which takes all that came until then."""
+        """Schedules a loop iteration of the node, which handles everything that has arrived by then."""
         if name not in self._due:
             self._due.add(name)
             self._at(self._now_ns + MILLISECOND_NS // 5, partial(self._turn, name))

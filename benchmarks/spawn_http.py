@@ -1,8 +1,8 @@
 """Spawn's invoke over HTTP against a bare aiohttp POST echo.
 
-The subject is `crdtmesh up` with production defaults; calls are Spawn's messages, spread over 256 stateless actors, and
-each reply is verified. `http_host`: the actors are on a user function that the node calls by HTTP, so a call is two
-requests, four messages and three processes; the base is one request and two. `grpc_host`: they are on the Python SDK's
+The subject is `crdtmesh up` with production defaults. Calls use Spawn's messages, are spread over 256 stateless actors,
+and are verified. In `http_host`, the node calls a user function over HTTP, so a call involves two requests and three
+processes, whereas the baseline has one request and two processes. In `grpc_host`, the actors run in the Python SDK's
 host, over its stream.
 """
 
@@ -32,7 +32,7 @@ CONCURRENCIES: Final = (1, 64)
 HTTP_ECHO: Final = "bare aiohttp echo"
 
 _OCTETS: Final = {"Content-Type": "application/octet-stream"}
-# From a ready node to the registration of the host that it starts: a Python process that imports gRPC.
+# Time from a ready node to its host's registration. The host is a Python process that has to import gRPC.
 _HOST_TIMEOUT_S: Final = 20.0
 
 
@@ -66,7 +66,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 async def client(job: Job) -> Sample:
-    """One POST for every operation, on as many connections as there are operations in flight, as the base's."""
+    """Sends one POST per operation, with one connection per operation in flight, like the baseline."""
     import aiohttp  # only the client's process needs it
 
     names = ECHOES[: job.actors]

@@ -1,10 +1,10 @@
-"""States without an actor by the SDK, whose requests share a stream, against a call of gRPC for each, at the same node.
+"""State requests without an actor: the SDK's shared stream against one gRPC call per request.
 
-The node is `crdtmesh up` with production defaults and its data on disk. Requests go round over 256 entries. `update`
-increments a counter and is answered with its count when that is on the disk, `read` asks for it, `swap` writes a value
-in a linearizable register, whose only voter is this node.
+The node is `crdtmesh up` with production defaults and data on disk. Requests rotate over 256 entries. `update`
+increments a counter and returns its value once that is on disk, and `read` reads it. `swap` writes a linearizable
+register whose only voter is this node.
 
-The case `ttl` has another base: it sets a register with a `ttl`, against the same write without, both by the SDK.
+`ttl` has a different baseline: it sets a register with and without a `ttl`, both through the SDK.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 async def client(job: Job) -> Sample:
-    """Does what `job.case` says; the counts show in the end that each increment was made once."""
+    """Runs `job.case`, and verifies from the final counts that each increment was applied once."""
     case, _, how = job.case.partition(" ")
     if case == "ttl":
         return await _set_registers(job, None if how else _TTL_S)

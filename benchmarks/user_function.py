@@ -1,7 +1,7 @@
-"""A user function for the benchmarks: answers each invocation with its payload, as plainly as can be.
+"""A minimal user function for the benchmarks, which echoes each invocation's payload.
 
-It stands for a host in a fast language: an asyncio protocol that reads a length, and two protobuf messages a call.
-Run as `python -m benchmarks.user_function`.
+It represents a host in a fast language: an asyncio protocol that only reads a length and handles two protobuf messages
+per call. Run as `python -m benchmarks.user_function`.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ class _Function(asyncio.Protocol):
         self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Remembers where answers go."""
+        """Stores the transport."""
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
-        """Answers a request that is whole."""
+        """Responds once a complete request has arrived."""
         self._data += data
         head, end, body = self._data.partition(b"\r\n\r\n")
         if not end or len(body) < int(head.partition(_LENGTH)[2].partition(b"\r\n")[0]):

@@ -1,7 +1,7 @@
 """Runs Python with compiled cores, as released wheels have them: `python scripts/compiled.py -m simulations pace`.
 
-Compiles when a source has changed since, which takes some minutes, into `build/compiled`. The checkout
-itself stays as it is. See `compiled_cores.py` for what is compiled.
+If a source has changed, it first compiles into `build/compiled`, which takes a few minutes. The checkout itself is not
+modified. `compiled_cores.py` lists what is compiled.
 """
 
 import hashlib
@@ -17,7 +17,7 @@ BUILDS: Final = ROOT / "build" / "compiled"
 
 
 def digest() -> str:
-    """Names what would be compiled: the sources, how, and for which interpreter."""
+    """Returns a hash of the build's inputs: the sources, the optimization level and the interpreter."""
     level = os.environ.get("CRDTMESH_COMPILE_LEVEL", "")
     found = hashlib.sha256(f"{sys.implementation.cache_tag} {level}".encode())
     for path in sorted([*ROOT.glob("crdtmesh/**/*.py"), *ROOT.glob("gossip/**/*.py"), *ROOT.glob("scripts/compiled*")]):
@@ -40,10 +40,10 @@ def install() -> Path:
 
 
 def main() -> None:
-    """Becomes a Python that finds the compiled packages first."""
+    """Replaces this process with a Python that imports the compiled packages first."""
     path = os.pathsep.join([str(install()), str(ROOT)])
     environment = {**os.environ, "PYTHONPATH": path, "PYTHONSAFEPATH": "1"}
-    environment.pop("CRDTMESH_COMPILE_LEVEL", None)  # a node takes it for a setting, and refuses it
+    environment.pop("CRDTMESH_COMPILE_LEVEL", None)  # a node would reject it as an unknown setting
     os.execve(sys.executable, [sys.executable, *sys.argv[1:]], environment)  # noqa: S606
 
 

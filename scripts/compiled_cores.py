@@ -1,10 +1,11 @@
 """Compiles the cores into a wheel: `CRDTMESH_COMPILE=1 pip install .`.
 
-The cores, and what reads HTTP requests, are typed Python without I/O, which mypyc turns into C as it stands; compiled
-they take less than half the time. Everything else, and every wheel that is built without that variable, stays Python.
-Sources are compiled in a folder of their own: an extension beside its source would hide each later change of it.
+The cores and the HTTP request parser are typed Python without I/O, which mypyc compiles to C unchanged. Compiled, they
+take less than half the time. All other code, and any wheel built without that variable, stays Python. The build uses a
+separate folder, because an extension next to its source would hide later edits.
 
-mypyc makes a list of a generator expression. So what may be long, and is left early, is a function that yields.
+mypyc turns a generator expression into a list, so a long sequence that may be abandoned early must be a generator
+function.
 """
 
 import contextlib
@@ -46,8 +47,8 @@ SOURCES: Final = (
     "crdtmesh/edge/http_api/request.py",
     "crdtmesh/edge/spawn_api.py",
 )
-# `State` and `Operation` are what users of the library handle: they tell of wrong use in words of their own.
-# Long work that is done in a thread lets others go on where it comes to something that is not compiled.
+# `State` and `Operation` stay interpreted, because users call them and must get our own errors for wrong use. Long work
+# in a thread only releases the GIL when it reaches interpreted code.
 INTERPRETED: Final = ("gil_yield.py", "offloaded_updates.py")
 EXCLUDED: Final = (
     *(
@@ -63,17 +64,17 @@ EXCLUDED: Final = (
 )
 REQUIRED: Final = (
     *("mypy==2.4.1", "setuptools>=80"),
-    # What the compiled modules import, for its types.
+    # Packages that the compiled modules import, which mypyc needs for their types.
     *("multidict>=6", "prometheus-client>=0.22,<1", "pycrdt>=0.12", "types-protobuf>=6.30"),
 )
 VARIABLE: Final = "CRDTMESH_COMPILE"
-# How hard the C compiler tries. Compiled modules are a sixth of what a node spends on an update, the rest is Python's
-# own library. So 2 takes half as long again to build as 1, and saves some 2 % of an update. Tests of what was compiled
-# take 0, which is built soonest and does the same.
+# The C optimization level. Compiled modules are only a sixth of the cost of an update, and Python's own library is the
+# rest. Level 2 takes 50 % longer to build than level 1 and saves about 2 % of an update. Tests use level 0, which
+# builds fastest and behaves the same.
 LEVEL_VARIABLE: Final = "CRDTMESH_COMPILE_LEVEL"
 LEVEL_DEFAULT: Final = "1"
-# Modules that the C compiler takes at once: each includes 1.5 MB of headers, a third of the time of most. All at once
-# would take longer than one by one.
+# Modules per C compiler run. Each run parses 1.5 MB of headers, which is a third of a typical module's build time.
+# Compiling all modules in one run would be slower than compiling them one by one.
 TOGETHER: Final = 12
 
 
@@ -83,7 +84,7 @@ class CompiledCores(BuildHookInterface[Any]):
     PLUGIN_NAME = "custom"
 
     def dependencies(self) -> list[str]:
-        """What compiles them."""
+        """Returns the build dependencies that compilation needs."""
         return list(REQUIRED) if os.environ.get(VARIABLE) else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
@@ -99,11 +100,7 @@ class CompiledCores(BuildHookInterface[Any]):
 
 
 class Progress:
-    """Tells on standard error how far it is, a line for each tenth.
-
-    Args:
-        total: how many files there are.
-    """
+    """Prints a progress line to standard error for each tenth of the `total` files."""
 
     def __init__(self, total: int) -> None:
         self._total = total
@@ -112,7 +109,7 @@ class Progress:
         self._lock = threading.Lock()
 
     def note(self) -> None:
-        """One more is done."""
+        """Records one finished file."""
         with self._lock:
             before, self._done = self._done, self._done + 1
             if 10 * before // self._total < (tenths := 10 * self._done // self._total):
@@ -179,14 +176,14 @@ def precompile_header(command: list[str], doors: list[Any], folder: Path) -> Non
 
 
 def in_c(files: list[str], scratch: str) -> list[Any]:
-    """The extensions of these modules, whose C is written below a folder. What mypyc remarks is shown if it fails."""
+    """Generates C for these modules in a folder, and returns the extensions. Shows mypyc's output if it fails."""
     from mypyc.build import mypycify
 
     remarks = io.StringIO()
     try:
         with contextlib.redirect_stdout(remarks), contextlib.redirect_stderr(remarks):
             extensions: list[Any] = mypycify(
-                # What they import is for the type checker of CI, which has all packages that it takes.
+                # Imported modules are type-checked in CI, which has all the packages that this needs.
                 ["--follow-imports=silent", *files],
                 opt_level=os.environ.get(LEVEL_VARIABLE, LEVEL_DEFAULT),
                 debug_level="0",
@@ -199,13 +196,13 @@ def in_c(files: list[str], scratch: str) -> list[Any]:
     check = [sys.executable, Path(__file__).with_name("compiled_check.py"), Path(scratch, "ops.txt")]
     subprocess.run(check, check=True)  # noqa: S603  # a script of this project
     for extension in extensions:
-        extension.extra_compile_args.append("-w")  # the C is not ours
+        extension.extra_compile_args.append("-w")  # silence warnings about generated C
         extension.sources = gathered(extension.sources, Path(scratch))
     return extensions
 
 
 def gathered(sources: list[str], folder: Path) -> list[str]:
-    """C files that include several modules each, in place of those; the files of mypyc's own library stay."""
+    """Combines the modules' C files into files that include several modules each. mypyc's own files are unchanged."""
     modules = [name for name in sources if "___" in Path(name).name]
     files = [name for name in sources if name not in modules]
     for start in range(0, len(modules), TOGETHER):

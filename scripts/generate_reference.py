@@ -1,8 +1,8 @@
-"""Writes `docs/reference/` from the code. A test compares.
+"""Generates `docs/reference/` from the code. A test checks that the committed pages are current.
 
     make reference
 
-The words are those of `--help`, of docstrings and of the tables that the code goes by; nothing is written down twice.
+The text comes from `--help`, from docstrings and from tables in the code, so nothing is written twice.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ def generate(target: Path, languages: Sequence[str] = LANGUAGES) -> None:
             plugin = f"{folder}/protoc-gen-go"
             build = ["go", "build", "-o", plugin, "google.golang.org/protobuf/cmd/protoc-gen-go"]
             subprocess.run(build, cwd=SDKS / "go", check=True)  # noqa: S603 - our own words
-            # All in one package: its files import none of ours, so the module's path stands in none of them.
+            # Generate one Go package. Its files then import none of ours, so they do not contain the module path.
             package = ",".join(f"M{name}=crdtmesh/wire" for name in FILES)
             _protoc(target / GO, f"--plugin={plugin}", f"--go_opt={package}", "--go_opt=module=crdtmesh/wire", out="go")
     if "typescript" in languages:

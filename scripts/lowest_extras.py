@@ -1,9 +1,9 @@
-"""Tries the oldest releases that the extras allow: others' packages bring them, and pip takes what is there.
+"""Tests the oldest versions that the extras allow, because pip keeps a version that is already installed.
 
     python scripts/lowest_extras.py
 
-Makes an environment of its own, installs each requirement of the extras for users at its lower end, and runs the tests
-of what uses it.
+Creates a separate environment, installs the minimum version of each requirement of the user-facing extras, and runs the
+tests of the code that uses it.
 """
 
 import re
@@ -33,7 +33,7 @@ TESTS: Final = (
 
 
 def lowest() -> list[str]:
-    """The requirements of the extras, each at its lower end."""
+    """Returns the requirements of the extras, each pinned to its minimum version."""
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     found = [re.fullmatch(r"([\w-]+)>=([\w.]+).*", requirement) for extra in EXTRAS for requirement in extras[extra]]
     return [f"{each[1]}=={each[2]}" for each in found if each is not None]

@@ -1,6 +1,6 @@
 """Prints the oldest version of each dependency that `pyproject.toml` allows, for `pip install -r`.
 
-`make setup` installs the newest ones, and so the whole suite runs with those.
+`make setup` installs the newest versions, so the regular test suite does not cover the oldest.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""README of the Python package: an index of packages has none of the files that the repository's README links to."""
+"""Builds the package's README with absolute links, because a package index lacks the repository's files."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 
 def linked(text: str, repository: str) -> str:
-    """The text with links to the repository for those to files of it."""
+    """Returns the text with its relative links turned into links to the repository."""
     text = re.sub(r'(<img src=")(?!https:)', rf"\1{repository}/raw/main/", text)
     return re.sub(r'(\]\(|href=")(?!https:|#)', rf"\1{repository}/blob/main/", text)
 
 
 class PackageReadme(MetadataHookInterface):
-    """Called by each build."""
+    """A metadata hook that every build calls."""
 
     def update(self, metadata: dict[str, Any]) -> None:
         """Adds the README."""

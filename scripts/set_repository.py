@@ -1,7 +1,7 @@
-"""Says where the repository is, in all files that name it: `python scripts/set_repository.py https://HOST/OWNER/NAME`.
+"""Sets the repository's URL in all files: `python scripts/set_repository.py https://HOST/OWNER/NAME`.
 
-The module path of the Go SDK stands in `sdks/go/go.mod`, and follows from the repository's address, by which Go finds a
-module. Until there is one both are those of an example. To be run once, before the first release is published.
+Go finds a module by its path, so the module path in `sdks/go/go.mod` is derived from the URL. Both are placeholders
+until this script runs. Run it once, before the first release is published.
 """
 
 from __future__ import annotations
@@ -26,16 +26,10 @@ def names(root: Path) -> tuple[str, str]:
 
 
 def set_repository(root: Path, address: str, files: Iterator[Path]) -> None:
-    """Replaces both names.
-
-    Args:
-        root: of the checkout.
-        address: of the repository.
-        files: that may name them.
-    """
+    """Replaces the repository URL and the Go module path in `files` of the checkout at `root`."""
     old, old_module = names(root)
     module = f"{address.removeprefix('https://')}/sdks/go"
-    # The address holds the module's path as long as both are those of an example.
+    # The placeholder URL contains the placeholder module path, so replace both in one pass.
     path = re.compile(rf"{re.escape(old)}|{re.escape(old_module)}(?![\w-])")
     for file in files:
         text = file.read_text(encoding="utf-8")
@@ -45,7 +39,7 @@ def set_repository(root: Path, address: str, files: Iterator[Path]) -> None:
 
 
 def _run(*command: str) -> str:
-    """What a tool prints."""
+    """Runs a tool and returns its output."""
     return subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout  # noqa: S603 - our words
 
 
@@ -59,7 +53,7 @@ def main() -> None:
         ROOT / name for name in tracked.split("\0") if name.endswith((".go", ".json", ".md", ".mod", ".py", ".toml"))
     )
     set_repository(ROOT, address, (path for path in named if path.is_file()))
-    _run("gofmt", "-w", "sdks/go")  # imports are sorted
+    _run("gofmt", "-w", "sdks/go")  # the new path may change the order of imports
 
 
 if __name__ == "__main__":

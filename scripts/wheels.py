@@ -1,7 +1,7 @@
 """Builds a compiled wheel for each Python that is supported: `make wheels`, into `dist`.
 
-The versions are those of the classifiers in `pyproject.toml`. Each needs its interpreter, on the path or below pyenv's
-folder; `python scripts/wheels.py 3.12` builds for one. Nothing is installed into them.
+The versions come from the classifiers in `pyproject.toml`. Each needs its interpreter on the path or in pyenv's folder,
+but nothing is installed into it. `python scripts/wheels.py 3.12` builds for one version.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ def supported(project: str) -> list[str]:
 
 
 def interpreter(version: str) -> str | None:
-    """A Python of that version which runs."""
+    """Returns a working interpreter of that version, or None."""
     ask = "import sys; print(*sys.version_info[:2], sep='.')"
     for path in _candidates(version):
-        # pyenv has a `python3.12` on the path for each version, which fails unless that one is chosen.
+        # pyenv puts a shim such as `python3.12` on the path, which fails unless that version is selected.
         ran = subprocess.run([path, "-c", ask], capture_output=True, text=True, check=False)  # noqa: S603
         if ran.stdout.strip() == version:
             return path
@@ -55,7 +55,7 @@ def build(python: str) -> None:
 
 
 def main(versions: list[str]) -> int:
-    """Builds all; the exit code is 1 when the Python of one is missing."""
+    """Builds all wheels. Returns 1 if an interpreter is missing."""
     wanted = versions or supported((ROOT / "pyproject.toml").read_text())
     found = {version: interpreter(version) for version in wanted}
     for version, python in found.items():

@@ -86,7 +86,7 @@ class EchoClient(Frames):
         return reply
 
     def data_received(self, data: bytes) -> None:
-        """Hands replies to those who wait."""
+        """Resolves the futures of the calls that were answered."""
         for number, _actor, _action, came in self.take(data):
             self._waiting.pop(number).set_result(came)
 
@@ -100,7 +100,7 @@ async def server() -> None:
 
 
 async def client(job: Job) -> Sample:
-    """All operations over one connection."""
+    """Runs all operations over one connection."""
     host, port = job.address.split(":")
     actors = [f"counter-{number:04}" for number in range(job.actors)]
     _, connection = await asyncio.get_running_loop().create_connection(EchoClient, host, int(port))

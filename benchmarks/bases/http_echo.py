@@ -1,4 +1,4 @@
-"""Base `bare aiohttp echo`: a POST whose body comes back.
+"""Baseline `bare aiohttp echo`: a server that echoes the body of a POST.
 
 Run as `python -m benchmarks.bases.http_echo serve`, or `client JOB`.
 """
@@ -35,7 +35,7 @@ async def server() -> None:
 
 
 async def client(job: Job) -> Sample:
-    """One POST for every operation, on as many connections as there are operations in flight."""
+    """Sends one POST per operation, with one connection per operation in flight."""
     actors = [
         f"http://{job.address}" + PATH.format(system="bench", actor=f"counter-{number:04}")
         for number in range(job.actors)

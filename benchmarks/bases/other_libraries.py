@@ -1,12 +1,12 @@
-"""Bases `pycrdt` and `loro`: the same work as our set's, in the CRDT libraries that people use from Python.
+"""Baselines `pycrdt` and `loro`: the work of our set, done with other CRDT libraries for Python.
 
-Neither has an add-wins set; both have a map whose keys stand for the elements. `roundtrip` is what a user of the
-library does to share one addition: a transaction with one key, the bytes of the update, and their application at
-another replica. There are two documented ways to the bytes. *Update events* hand them over at the end of each
-transaction, which is the cheapest; whoever has no subscription open when the change happens *exports* what the other
-side's version lacks. Both are measured: pycrdt's events cost the same at any size, its exports grow with the document.
+Neither library has an add-wins set, so the keys of a map represent the elements. `roundtrip` shares one addition: it
+runs a transaction with one key, encodes the update, and applies it at another replica. There are two documented ways to
+get the update, and both are measured. *Update events* deliver it at the end of each transaction, which is cheapest.
+Without a subscription, a program *exports* what the other side's version lacks. The cost of pycrdt's events is
+constant, whereas the cost of its exports grows with the document.
 
-automerge is not among them: the newest package of that name for Python, 0.1.2, has no encoded changes.
+automerge is omitted, because its latest Python package, 0.1.2, cannot encode changes.
 
 Run as `python -m benchmarks.bases.other_libraries LIBRARY JOB`.
 """
@@ -29,7 +29,7 @@ BULK: Final = 100_000
 
 
 def keys(count: int, start: int = 0) -> Iterator[str]:
-    """Elements that are the same on every side."""
+    """Yields the elements that all sides use."""
     return (f"item-{number}" for number in range(start, start + count))
 
 
@@ -79,7 +79,7 @@ class PycrdtEvents:
 
 
 class PycrdtExports(PycrdtEvents):
-    """Two documents of pycrdt; an update is what the state vector from before it lacks."""
+    """Two pycrdt documents that share each update by exporting it against the previous state vector."""
 
     def add(self, wanted: Iterator[str]) -> None:
         """Adds and ships elements, one by one."""
@@ -133,7 +133,7 @@ class LoroEvents:
         self.merged = len(doc.get_map("set"))
 
     def encode(self) -> None:
-        """The snapshot for `merge` is there already."""
+        """Does nothing, because the snapshot for `merge` already exists."""
 
     def __len__(self) -> int:
         return len(self.copies)

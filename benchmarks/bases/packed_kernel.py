@@ -1,7 +1,7 @@
-"""Base `packed-int CRDT kernel`: an add-wins set of packed dots and nothing around it.
+"""Baseline `packed-int CRDT kernel`: a minimal add-wins set with packed dots.
 
-No types, no nesting, no shared context of a shard, no hostile input: a dict from element to dot, a version vector and
-a cloud of dots beyond its gaps. A delta is the tuple `(element, new dot, dots it replaces)`.
+It has no types, nesting, shared shard context or input validation. It consists of a dict from element to dot, a version
+vector, and a cloud of non-contiguous dots. A delta is the tuple `(element, new dot, dots it replaces)`.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Kernel:
         return element, dot, replaced
 
     def remove(self, element: bytes) -> Delta:
-        """Removes an element that is in; returns the delta, which names it."""
+        """Removes an element that is present, and returns the delta."""
         return element, None, self.elements.pop(element)
 
     def apply(self, delta: Delta) -> None:

@@ -1,4 +1,4 @@
-"""Generated code of `echo.proto`, made at import, so that no generated file can be out of date."""
+"""Generates the code of `echo.proto` at import time, so that it cannot be out of date."""
 
 from __future__ import annotations
 

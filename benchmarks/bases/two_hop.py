@@ -1,8 +1,8 @@
-"""Base `two-hop skeleton`: caller, node and host over batched streams, and not one feature.
+"""Baseline `two-hop skeleton`: a caller, a node and a host over batched streams, without any features.
 
-The same path as a local call of the mesh: the caller's stream carries batches of calls to the node, the node hands them
-to the host of the actor, over one stream as well, and the replies go back the same way. Batching is natural: whatever
-is queued when the stream can take a message goes out as one. No mailboxes, deadlines, errors, state or disk.
+Calls take the same path as a local call in the mesh: from the caller's stream to the node, over another stream to the
+host, and back. Whatever is queued when a stream becomes writable is sent as one batch. There are no mailboxes,
+deadlines, errors, state or disk.
 
 Run as `python -m benchmarks.bases.two_hop node`, `host NODE` or `client JOB`.
 """
@@ -22,7 +22,7 @@ from benchmarks.measures import Sample
 
 
 class Outbox:
-    """The outgoing half of a stream: calls wait here while the one before them is being written."""
+    """The outgoing half of a stream. Calls queue up here while the previous batch is being written."""
 
     def __init__(self) -> None:
         self._queued: list[Any] = []
@@ -67,7 +67,7 @@ class Node:
             pump.cancel()
 
     async def Calls(self, batches: AsyncIterator[Any], context: Any) -> None:  # noqa: N802
-        """A caller's stream. Every actor has its route, though here all lead to the one host."""
+        """Serves a caller's stream. Each call is routed by its actor, although all routes lead to the same host."""
         caller = Outbox()
         pump = asyncio.create_task(caller.pump(context.write))
         try:
@@ -108,7 +108,7 @@ async def host(address: str) -> None:
 
 
 async def client(job: Job) -> Sample:
-    """All operations over one stream, a future for each."""
+    """Runs all operations over one stream, with a future for each."""
     actors = [f"counter-{number:04}" for number in range(job.actors)]
     waiting: dict[int, asyncio.Future[bytes]] = {}
     outbox = Outbox()

@@ -1,4 +1,4 @@
-"""Base `bare unary echo`: one hop, one `grpc.aio` unary call each, and a server that sends the message back.
+"""Baseline `bare unary echo`: one unary `grpc.aio` call per operation, to a server that echoes the message.
 
 Run as `python -m benchmarks.bases.unary_echo serve`, or `client JOB`.
 """

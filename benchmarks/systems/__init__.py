@@ -1,5 +1,5 @@
-"""Other systems that keep state on several machines, three nodes of each on this one, and ours, with one interface.
+"""A common interface to other replicated systems and to ours, each run as three nodes on this machine.
 
-Each module has a `Cluster` that starts and restarts nodes, with their data on disk, and a `Counters` client that talks
-to one of them as its users do. The module says what its system can't do, or does by another rule.
+Each module has a `Cluster` that starts and restarts nodes with data on disk, and a `Counters` client that talks to one
+node in the usual way. Its docstring states where the system's guarantees differ.
 """

@@ -13,7 +13,7 @@ NODES: Final = 3
 
 
 class Counters(Protocol):
-    """A client of one node. Its errors are those of its library: after one the outcome is unknown."""
+    """A client of one node. It raises its library's errors, after which the outcome is unknown."""
 
     async def increment(self, name: str) -> None:
         """Adds one; returns when the system acknowledges it."""
@@ -29,18 +29,18 @@ class Cluster(Protocol):
     """NODES nodes of a system, numbered from 0."""
 
     def __init__(self, children: Children) -> None:
-        """Starts them."""
+        """Starts the nodes."""
 
     @property
     def servers(self) -> Sequence[Server]:
-        """Their processes."""
+        """The nodes' processes."""
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Where `connect` of the same module finds them, the nodes first."""
+        """The addresses for the module's `connect`, starting with those of the nodes."""
 
     async def leader(self) -> int:
-        """The node whose loss costs most; any where none is special."""
+        """Returns the node whose loss costs most, or any node if all are equal."""
 
     def start(self, number: int) -> None:
         """Starts a node that was killed, with its data."""

@@ -28,11 +28,11 @@ class Cluster:
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Of the local endpoints."""
+        """The nodes' gRPC addresses."""
         return [str(server.ready["grpc"]) for server in self.servers]
 
     async def leader(self) -> int:
-        """None is special."""
+        """Returns any node, because there is no leader."""
         return 0
 
     def start(self, number: int) -> None:
@@ -47,7 +47,7 @@ class Cluster:
 
 
 class Counters:
-    """Calls actors on the node it is given first, and on another when that is gone."""
+    """Calls actors at the first given node, and fails over to another."""
 
     def __init__(self, client: Client, connections: AsyncExitStack, *, level: str) -> None:
         self._client = client
@@ -55,11 +55,11 @@ class Counters:
         self._level = level
 
     async def increment(self, name: str) -> None:
-        """Acknowledged from one disk, or from those of a majority."""
+        """Increments, and returns once one disk or a majority has the write."""
         await self._client.invoke(SYSTEM_NAME, name, "increment", 1, write=self._level)
 
     async def read(self, name: str) -> int:
-        """What this node has."""
+        """Returns this node's count."""
         return int(await self._client.invoke(SYSTEM_NAME, name, "read"))
 
     async def close(self) -> None:

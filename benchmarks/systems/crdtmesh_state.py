@@ -15,11 +15,11 @@ class Counters:
         self._client = client
 
     async def increment(self, name: str) -> None:
-        """Acknowledged from one disk, with the new count."""
+        """Increments, and returns once one disk has the write."""
         await self._client.counter(SYSTEM_NAME, f"state-of-{name}").increment()
 
     async def read(self, name: str) -> int:
-        """What this node has."""
+        """Returns this node's count."""
         return await self._client.counter(SYSTEM_NAME, f"state-of-{name}").get()
 
     async def close(self) -> None:

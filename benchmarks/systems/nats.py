@@ -22,7 +22,7 @@ PROGRAMS = ("nats-server",)
 
 _STREAM = "counters"
 _TIMEOUT_S = 5.0
-# Of an increment: what a server took that is dead is never answered.
+# Timeout of an increment, because a request that a dead server accepted is never answered.
 _PATIENCE_S = 1.0
 _READY_S = 60.0
 
@@ -38,7 +38,7 @@ class Cluster:
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Of the servers."""
+        """The servers' addresses."""
         return [server.address for server in self.servers]
 
     async def leader(self) -> int:
@@ -73,7 +73,7 @@ class Counters:
         self._client = client
 
     async def increment(self, name: str) -> None:
-        """Acknowledged by the leader of the stream."""
+        """Increments, and returns once the stream's leader has acknowledged it."""
         subject, headers = f"{_STREAM}.{name}", {"Nats-Incr": "1"}
         _checked(await self._client.request(subject, b"", timeout=_PATIENCE_S, headers=headers))
 
@@ -89,7 +89,7 @@ class Counters:
 
 
 async def connect(addresses: Sequence[str], number: int, *, is_majority: bool) -> Counters:
-    """A client of one server, which goes to another when that is gone; makes the stream if need be."""
+    """Returns a client of one server that fails over to the others. Creates the stream if necessary."""
     del is_majority
     servers = [f"nats://{address}" for address in (*addresses[number:], *addresses[:number])]
     client = await nats.connect(servers, dont_randomize=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05)

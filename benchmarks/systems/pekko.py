@@ -1,4 +1,4 @@
-"""Three nodes of Pekko Distributed Data with durable counters, on the JVM, behind a protocol of lines (`pekko_node`).
+"""Three JVM nodes of Pekko Distributed Data with durable counters, behind a line protocol (`pekko_node`).
 
 A write is acknowledged from this node's disk, or by a majority; both are levels of Pekko's own.
 """
@@ -22,7 +22,7 @@ NAME = "Pekko Distributed Data"
 PROGRAMS = ("java", "javac", "mvn")
 
 _SOURCE: Final = Path(__file__).parent / "pekko_node"
-# What lmdb's Java binding asks of newer virtual machines.
+# Options that lmdb's Java binding needs on newer JVMs.
 _OPENS: Final = ("--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED")
 
 
@@ -38,11 +38,11 @@ class Cluster:
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Where the nodes take lines."""
+        """The addresses of the nodes' line protocol."""
         return [server.address for server in self.servers]
 
     async def leader(self) -> int:
-        """None is special for data."""
+        """Returns any node, because the data has no leader."""
         return 0
 
     def start(self, number: int) -> None:
@@ -67,7 +67,7 @@ def _compiled(children: Children) -> str:
 
 
 class Counters:
-    """Requests by lines, matched to their answers by number; to the next node when one is gone."""
+    """Sends requests as lines, matches responses by number, and fails over to the next node."""
 
     def __init__(self, addresses: Sequence[str], *, is_majority: bool) -> None:
         self._addresses = addresses
@@ -82,7 +82,7 @@ class Counters:
         await self._ask(self._level, name)
 
     async def read(self, name: str) -> int:
-        """What this node has."""
+        """Returns this node's count."""
         return int(await self._ask("read", name))
 
     async def close(self) -> None:

@@ -1,7 +1,7 @@
 """A Redis primary with two replicas, watched by three Sentinels: each write is synced before its answer.
 
-`WAIT 1` asks for one replica beside the primary, so two of three copies; it waits for that one's memory, not its disk.
-A Sentinel takes the primary for dead after five seconds, as in the example of its documentation.
+`WAIT 1` waits for one replica, which makes two of three copies, but only for that replica's memory and not its disk. A
+Sentinel declares the primary dead after five seconds, as in the example in its documentation.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Cluster:
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Of the servers, and then of the Sentinels."""
+        """The addresses of the servers, followed by those of the Sentinels."""
         return [server.address for server in (*self.servers, *self._sentinels)]
 
     async def leader(self) -> int:
@@ -95,7 +95,7 @@ class Counters:
             raise TimeoutError("no replica has it")
 
     async def read(self, name: str) -> int:
-        """What this server has."""
+        """Returns this server's count."""
         return int(await self._own.get(name) or 0)
 
     async def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Settings and commands, in the words of `--help`."""
+"""Generates the reference of settings and commands from their `--help` texts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _DEFAULT: Final = re.compile(r"\s*Default: (?P<default>.+?)\.$")
 
 
 def settings() -> str:
-    """Every setting."""
+    """Returns the page of all settings."""
 
     @click.command()
     @config_options
@@ -38,7 +38,7 @@ def settings() -> str:
 
 
 def commands() -> str:
-    """Every command."""
+    """Returns the page of all commands."""
     parts = []
     for path, command in _walk(cli, "crdtmesh"):
         usage = " ".join([path, *(_metavar(param) for param in _arguments(command))])
@@ -85,7 +85,7 @@ def _spelled(option: click.Option) -> str:
 
 
 def _metavar(param: click.Parameter) -> str:
-    """What stands for the value. Click's own way to say it changes between its versions."""
+    """Returns a parameter's placeholder. Click's own method for this differs between its versions."""
     if param.metavar is not None:
         return param.metavar.replace("|", " or ")
     if isinstance(param, click.Argument):

@@ -1,4 +1,4 @@
-"""The data types, as the docstrings of their classes tell them."""
+"""Generates the reference of the data types from their class docstrings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Record of the simulator, attacks and anomalies, each from the table that its tests go by."""
+"""Generates the simulator record, attacks and anomalies from the tables that the tests use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.attacks.__main__ import markdown
 
 
 def evidence() -> str:
-    """All three."""
+    """Returns the page with the simulator record, the attacks and the anomalies."""
     record = as_markdown(json.loads((ROOT / RECORD).read_text()))
     anomalies = table(("anomaly", "cause", "here", "tests"), _anomalies())
     return "\n".join((record, markdown(), f"## Anomalies\n\n{anomalies}"))

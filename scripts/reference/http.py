@@ -1,4 +1,4 @@
-"""JSON over HTTP, as the node's own OpenAPI document tells it."""
+"""Generates the reference of the JSON API from the node's OpenAPI document."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from reference.markdown import code, doc_of, table
 
 
 def http() -> str:
-    """Each path with its parameters, and what they mean."""
+    """Returns the page of all paths and their parameters."""
     found = document(())
     operations = [
         (method.upper(), path, operation)

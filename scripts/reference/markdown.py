@@ -1,4 +1,4 @@
-"""What the pages are made of: tables, and the docstrings of classes and methods."""
+"""Helpers that render tables and docstrings as Markdown."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
 
 
 def code(words: Iterable[str]) -> str:
-    """Words as code, with commas between."""
+    """Formats words as a comma-separated list of code spans."""
     return ", ".join(f"`{word}`" for word in words)
 
 

@@ -1,4 +1,4 @@
-"""The membership library, as its docstrings tell it."""
+"""Generates the reference of the membership library from its docstrings."""
 
 from __future__ import annotations
 

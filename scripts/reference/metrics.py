@@ -1,4 +1,4 @@
-"""The metrics of a node, in the words of `/metrics`."""
+"""Generates the reference of a node's metrics from the help texts of `/metrics`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _GAUGES: Final = Gauges(
 
 
 def metrics() -> str:
-    """Each metric with its labels, and the names that `status` has for those with labels."""
+    """Returns the page of all metrics with their labels, and the corresponding names in `status`."""
     totals = dict.fromkeys((*TOTALS, *(f"{name}x" for name in LABELLED), "replication.expiry.waiting"), 0)
     node = Metrics(node="", version="", gauges=lambda: _GAUGES, counts=lambda: Counts(0, totals))
     node.observe_request("GET", "", 200, 0.0)

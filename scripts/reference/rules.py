@@ -1,4 +1,4 @@
-"""Where the rules of the mesh stand in the code."""
+"""Generates the table that maps the mesh's rules to the code."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.rules import ROWS
 
 
 def rules() -> str:
-    """Each with its file and its test."""
+    """Returns the table of rules, each with its file and its test."""
     return table(("question", "rule", "file", "test"), _rows())
 
 

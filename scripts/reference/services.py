@@ -1,4 +1,4 @@
-"""gRPC services and error codes, in the words of the `.proto` files."""
+"""Generates the reference of gRPC services and error codes from the comments in the `.proto` files."""
 
 from __future__ import annotations
 

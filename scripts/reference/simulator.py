@@ -1,4 +1,4 @@
-"""Faults and promises of the simulator, and the faults of real hosts, in the words of the code."""
+"""Generates the reference of the simulator's faults and guarantees, and of the faults on real hosts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CHECKERS: Final = {
 
 
 def simulator() -> str:
-    """All of them."""
+    """Returns the page of all faults and guarantees."""
     return "\n".join(
         (
             "\n## Faults\n",

@@ -26,5 +26,5 @@ def warnings() -> str:
 
 
 def _linked(text: str) -> str:
-    """Links lead from `docs/` there, and from `docs/reference/` here."""
+    """Adjusts links that are relative to `docs/` for a page in `docs/reference/`."""
     return re.sub(r"\]\((?!reference/)", "](../", text).replace("](reference/", "](")

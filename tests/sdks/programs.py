@@ -24,13 +24,13 @@ def install_package(project: Path) -> None:
 
 
 def build_go(folder: Path) -> list[str]:
-    """Builds the program in Go; its command."""
+    """Builds the Go program and returns its command."""
     run("go", "build", "-o", str(folder / "program"), "./internal/conformance", folder=SDKS / "go")
     return [str(folder / "program")]
 
 
 def copy_typescript(project: Path) -> list[str]:
-    """Puts the program in TypeScript into a project with the package; its command."""
+    """Copies the TypeScript program into a project that has the package, and returns its command."""
     shutil.copy(TYPESCRIPT / "test" / "program.js", project)
     return ["node", str(project / "program.js")]
 

@@ -1,4 +1,4 @@
-"""What only the store on a real disk can get wrong."""
+"""Failures that only the SQLite store on a real disk can have."""
 
 import os
 import shutil
@@ -166,7 +166,7 @@ def test_only_their_owner_reads_the_files_also_those_of_an_earlier_release(tmp_p
 
     names = (DATABASE_NAME, f"{DATABASE_NAME}-wal", f"{DATABASE_NAME}-shm", LOCK_NAME)
     assert dict.fromkeys(names, 0o600) == modes()
-    for name in names[:2]:  # as of a node that was killed
+    for name in names[:2]:  # as left by a node that was killed
         (tmp_path / name).touch()
         (tmp_path / name).chmod(0o644)
     assert dict.fromkeys(names, 0o600) == modes()
@@ -262,7 +262,7 @@ def test_trim_cuts_rows_of_the_groups_that_share_its_transaction(tmp_path: Path)
 
     store = SqliteStore(options(tmp_path), hold)
     store.open()
-    # While the completion of the first group holds the writer, the others wait, and then go together.
+    # While the first group's completion blocks the writer, the other groups queue up and are then written together.
     store.write(1, [LogRecord(b"1")])
     store.write(2, [LogRecord(b"2"), LogRecord(b"3")])
     store.write(3, [TrimLog(2), LogRecord(b"4")])
