@@ -75,13 +75,13 @@ class Typists:
     seconds: float
     _runs: int = 0
 
-    def type(self, servers: Sequence[Server], doors: Sequence[str], *, rate: float = RATE) -> Sample:
+    def type(self, servers: Sequence[Server], endpoints: Sequence[str], *, rate: float = RATE) -> Sample:
         """Runs one sample, and returns the characters per second and their latency.
 
         Raises `ChildFailed` if an editor lacks a character at the end. The details are on standard error.
         """
         self._runs += 1
-        orders = {"servers": doors, "documents": DOCUMENTS, "people": PEOPLE, "rate": rate, "warmup": WARMUP_S}
+        orders = {"servers": endpoints, "documents": DOCUMENTS, "people": PEOPLE, "rate": rate, "warmup": WARMUP_S}
         orders |= {"seconds": self.seconds, "run": f"run-{self._runs}"}
         meter = CpuMeter([server.pid for server in servers])
         command = ("node", "people.mjs", json.dumps(orders))
@@ -109,9 +109,9 @@ def _one_server(children: Children, options: Options, typists: Typists) -> Itera
     theirs, ours = children.server("y-websocket", command), start_node(children, "alone")
     memory: dict[str, list[Sample]] = {_THEIRS: [], _OURS: []}
 
-    def measured(name: str, server: Server, door: str) -> Measure:
+    def measured(name: str, server: Server, endpoint: str) -> Measure:
         def measure() -> Sample:
-            sample = typists.type([server], [door])
+            sample = typists.type([server], [endpoint])
             memory[name].append(Sample(rate=_memory(server)))
             return sample
 
@@ -119,7 +119,7 @@ def _one_server(children: Children, options: Options, typists: Typists) -> Itera
 
     sides = {
         _THEIRS: measured(_THEIRS, theirs, f"ws://{theirs.address}"),
-        _OURS: measured(_OURS, ours, _door(ours)),
+        _OURS: measured(_OURS, ours, _endpoint(ours)),
     }
     samples = alternate(sides, pairs=options.pairs, label="documents typing")
     costs = {name: [replace(each, rate=each.cpu_us or 0) for each in of] for name, of in samples.items()}
@@ -136,10 +136,10 @@ def _three_nodes(children: Children, options: Options, typists: Typists) -> Iter
     for number in range(NODES):
         join = [str(node.ready["gossip"]) for node in nodes]
         nodes.append(start_node(children, f"node-{number}", join=join))
-    doors = [_door(node) for node in nodes]
+    endpoints = [_endpoint(node) for node in nodes]
     for case, rate in (("seen", RATE), ("seen_100", RATE / 4)):
         if options.wants(case):
-            yield _seen(case, functools.partial(typists.type, nodes, doors, rate=rate), options)
+            yield _seen(case, functools.partial(typists.type, nodes, endpoints, rate=rate), options)
 
 
 def _seen(case: str, measure: Measure, options: Options) -> Line:
@@ -160,7 +160,7 @@ def _seen(case: str, measure: Measure, options: Options) -> Line:
     )
 
 
-def _door(node: Server) -> str:
+def _endpoint(node: Server) -> str:
     return f"ws://{node.ready['http']}/mesh/y/documents"
 
 

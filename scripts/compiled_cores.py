@@ -148,14 +148,14 @@ def compile_cores(root: Path, folder: Path) -> None:
                     return [name for names in objects for name in names]
 
                 self.compiler.compile = compile_at_once
-                doors = []
+                stubs = []
                 for extension in self.extensions:
                     if len(extension.sources) > 1:
                         self.build_extension(extension)
                     else:
-                        doors.append(extension)
-                precompile_header(getattr(self.compiler, "compiler_so", []), doors, Path(scratch, "precompiled"))
-                list(pool.map(self.build_extension, doors))
+                        stubs.append(extension)
+                precompile_header(getattr(self.compiler, "compiler_so", []), stubs, Path(scratch, "precompiled"))
+                list(pool.map(self.build_extension, stubs))
 
         command = BuildInParallel(Distribution({"name": "crdtmesh", "ext_modules": extensions}))
         command.build_lib, command.build_temp = str(folder), scratch
@@ -163,16 +163,16 @@ def compile_cores(root: Path, folder: Path) -> None:
         command.run()
 
 
-def precompile_header(command: list[str], doors: list[Any], folder: Path) -> None:
+def precompile_header(command: list[str], stubs: list[Any], folder: Path) -> None:
     """Has GCC precompile `Python.h`, which takes most of each stub's build time. Other compilers ignore it."""
     if not command:
         return
     folder.mkdir()
     header = Path(sysconfig.get_path("include"), "Python.h")
-    options = [*doors[0].extra_compile_args, "-x", "c-header", str(header), "-o", str(folder / "Python.h.gch")]
+    options = [*stubs[0].extra_compile_args, "-x", "c-header", str(header), "-o", str(folder / "Python.h.gch")]
     subprocess.run([*command, *options], check=False, capture_output=True)  # noqa: S603  # the compiler of this Python
-    for door in doors:
-        door.include_dirs = [str(folder), *door.include_dirs]
+    for stub in stubs:
+        stub.include_dirs = [str(folder), *stub.include_dirs]
 
 
 def in_c(files: list[str], scratch: str) -> list[Any]:
