@@ -21,6 +21,8 @@ COMPILED_TESTS=(
     --deselect tests/unit/crdtmesh/crdts/test_wrong_use.py::test_replica_id_that_is_text_says_how_to_make_bytes
     --deselect tests/property/test_crdts_codec.py::test_positions_that_share_more_than_their_bytes_warrant_are_refused
     -m "not stand_in"
+    # From Python 3.12, mypyc's runtime causes this warning when an exception passes through a compiled `await`.
+    -W "ignore:the (type, exc, tb) signature of throw():DeprecationWarning"
 )
 
 # Tests of the code that passes external input to a dependency. They also run with the oldest allowed dependencies.
