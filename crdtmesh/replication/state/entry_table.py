@@ -168,7 +168,8 @@ class EntryTable:
             return None
         row = self.packed(number)
         if row is not None:
-            return None if is_bottom_in(row) else PackedEntry(key, row, partial(self._unpacked, number, row))
+            version = self._repacked.get(number, 1)
+            return None if is_bottom_in(row) else PackedEntry(key, row, version, partial(self._unpacked, number, row))
         entry = self.peek(number)
         return None if entry is None or entry.is_bottom else entry
 

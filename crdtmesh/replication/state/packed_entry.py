@@ -25,9 +25,9 @@ class PackedEntry:
 
     __slots__ = ("_unpacked", "is_hidden", "key", "row", "size_bytes", "version")
 
-    def __init__(self, key: EntryKey, row: bytes, unpacked: Callable[[], Entry]) -> None:
+    def __init__(self, key: EntryKey, row: bytes, version: int, unpacked: Callable[[], Entry]) -> None:
         self.key = key
-        self.version = 1  # even if the entry had a higher version before `EntryTable.repack`; compare `row` instead
+        self.version = version
         self.size_bytes = len(row)
         self.is_hidden = False
         self.row = row

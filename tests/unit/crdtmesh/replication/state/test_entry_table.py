@@ -7,11 +7,14 @@ import pytest
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.replication.levels import voters_key
+from crdtmesh.replication.log.checkpoint import JOB_PREFIX
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.voter_lists import VoterLists
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.packed_entry import PackedEntry
 from crdtmesh.replication.state.rows import write_row
 from tests.unit.crdtmesh.replication.mesh import Mesh, add, remove
 
@@ -66,6 +69,17 @@ def test_voter_lists_are_found_among_other_entries_until_they_are_empty() -> Non
     mesh["a"].sync()
     mesh.restart("a")
     assert {"node of shops"} == everyone(mesh)
+
+
+def test_view_of_a_repacked_entry_has_a_new_version_after_each_change():
+    mesh = Mesh("a", options=ReplicationOptions(checkpoint_log_rows=1))
+    key, views = EntryKey("_mesh", f"{JOB_PREFIX}1", "ORSet"), []
+    for element in ("milk", "eggs"):
+        mesh.update("a", key, add(element))
+        mesh.settle()
+        views.append(mesh["a"].replica.peek(key))
+    assert [PackedEntry, PackedEntry] == [type(view) for view in views]
+    assert views[0].version < views[1].version
 
 
 def rows_of(*keys: str) -> list[bytes]:
