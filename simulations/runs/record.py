@@ -1,7 +1,7 @@
 """The command `python -m simulations record`: runs a large range, and writes the record that the README quotes.
 
 The range may be run in pieces, on one machine or on many: results are kept in a file (`results`), and the record is
-written once all of them are there. It says of which commit it is true, so that code must be committed.
+written once all of them are there. The record names a commit, so the code must be committed.
 """
 
 import json
@@ -50,7 +50,7 @@ def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, 
         raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command resumes from here")
     if not found.is_clean:
         raise Incomplete("the code of these runs is not what is committed; commit it and run them again")
-    options = {"seconds": found.options.seconds, "nodes": found.options.nodes}
+    options = {"seconds": found.options.seconds, "nodes": found.options.nodes, "actors": found.options.actors}
     head = {"commit": found.commit, "sources": found.sources, "first_seed": seeds[0], "last_seed": seeds[-1]}
     return head | {"options": options} | report.as_dict()
 
@@ -62,9 +62,9 @@ def bound(record: Mapping[str, Any]) -> str:
         return f"{failures} of {seeds:,} runs failed: {_percent(failures / seeds)} of the runs that were drawn."
     return (
         f"{seeds:,} independent runs without a failure bound the rate of failing runs of this fault mix by "
-        f"3/{seeds:,}, that is {_percent(3 / seeds)}, with {CONFIDENCE} confidence. That is said of runs drawn like "
-        "these, judged by these checkers. It is no statement about faults that are not drawn, nor about how often data "
-        "is lost in production."
+        f"3/{seeds:,}, that is {_percent(3 / seeds)}, with {CONFIDENCE} confidence. The bound holds for these faults "
+        "and these checkers. It is no statement about faults that are not drawn, nor about how often data is lost in "
+        "production."
     )
 
 
@@ -73,7 +73,7 @@ def as_markdown(record: Mapping[str, Any]) -> str:
     seconds = record["convergence_s"]
     rows = [
         ("seeds", f"{record['first_seed']} to {record['last_seed']}: {record['seeds']:,}"),
-        ("runs that broke a promise", f"{record['failures']:,}"),
+        ("runs that violated a guarantee", f"{record['failures']:,}"),
         ("virtual time", f"{record['virtual_hours']:,.1f} hours"),
         ("calls acknowledged", f"{record['acknowledged']:,}"),
         ("of these, lost although their disks survived", f"{record['lost']:,}"),
@@ -88,11 +88,12 @@ def as_markdown(record: Mapping[str, Any]) -> str:
         ("markers that no seed reached", ", ".join(record["reached_never"]) or "none"),
     ]
     again = f"python -m simulations record --seeds {record['first_seed']}:{record['last_seed']}"
+    again += " --actors" if record["options"].get("actors") else ""
     parts = [
         "## Record of the simulator\n",
-        f"Written by `{again}`, true of commit `{record['commit']}`.",
-        "How to read it: [the simulator](../../simulations/README.md); what each fault is: [faults](simulator.md).",
-        "The same figures as JSON: `tests/simulation/record.json`.\n",
+        f"`{again}` wrote this record at commit `{record['commit']}`.",
+        "[The simulator](../../simulations/README.md) explains the runs, and [Faults](simulator.md) each fault.",
+        "`tests/simulation/record.json` has the same figures.\n",
         "| | |\n|---|---|",
         *(f"| {name} | {value} |" for name, value in rows),
         f"\n{bound(record)}\n",
@@ -105,11 +106,11 @@ def as_markdown(record: Mapping[str, Any]) -> str:
 
 
 def readme_row(record: Mapping[str, Any]) -> str:
-    """The row of the README's table of promises."""
+    """Returns the README's row that summarizes the record."""
     claim = (
         f"In {record['seeds']:,} simulated runs ({record['virtual_hours']:,.1f} virtual hours with faults of "
         f"{sum(count > 0 for count in record['faults'].values())} kinds) {record['acknowledged']:,} calls were "
-        f"acknowledged and {record['lost']:,} of them lost; {record['failures']:,} runs broke a promise"
+        f"acknowledged and {record['lost']:,} of them lost; {record['failures']:,} runs violated a guarantee"
     )
     if not record["failures"]:
         share = _percent(3 / record["seeds"])
@@ -142,22 +143,32 @@ _FILE: Final = click.Path(dir_okay=False, path_type=Path)
 
 @click.command(name="record")
 @click.option("--seeds", type=SeedRange(), default="1:2000", show_default=True, help="Seeds, both ends included.")
+@click.option("--actors", is_flag=True, help="With single-activation actors and durable calls.")
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
 @click.option("--state", type=_FILE, default="simulation-record.jsonl", show_default=True, help="Results so far.")
 @click.option("--budget", type=click.FloatRange(min=0), default=None, help="Begin no more after so many real seconds.")
 @click.option("--merge", "merged", type=_FILE, multiple=True, help="Run nothing; take these files of `run --resume`.")
 @click.option("--traces", type=click.Path(file_okay=False, path_type=Path), default="simulation-traces", hidden=True)
 def record_command(
-    *, seeds: range, jobs: int | None, state: Path, budget: float | None, merged: tuple[Path, ...], traces: Path
+    *,
+    seeds: range,
+    actors: bool,
+    jobs: int | None,
+    state: Path,
+    budget: float | None,
+    merged: tuple[Path, ...],
+    traces: Path,
 ) -> None:
     """Runs a large range, in pieces if need be, and writes tests/simulation/record.json and the README's row.
 
     `make reference` writes the page of it.
 
-    Exit codes: 0 written, no promise broken; 1 written, some broken; 2 wrong usage; 3 not written, seeds are missing.
+    Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 wrong usage, 3 seeds are missing (nothing written).
     """
     try:
-        found, report = _merged(seeds, merged) if merged else _run(seeds, state, jobs or cores(), budget, traces)
+        orders = Orders(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
+        how = RangeOptions(jobs=jobs or cores(), orders=orders, budget_s=budget)
+        found, report = _merged(seeds, merged) if merged else _run(seeds, RunOptions(actors=actors), state, how)
         record = record_of(seeds, found, report)
         write_record(ROOT, record)
     except Incomplete as error:
@@ -186,19 +197,16 @@ def _merged(seeds: Sequence[int], paths: Sequence[Path]) -> tuple[Origin, Report
     return found, report
 
 
-def _run(seeds: Sequence[int], state: Path, jobs: int, budget_s: float | None, traces: Path) -> tuple[Origin, Report]:
-    options = RunOptions()
+def _run(seeds: Sequence[int], options: RunOptions, state: Path, how: RangeOptions) -> tuple[Origin, Report]:
     found = origin(options)
     if not found.is_clean:
         raise Incomplete("crdtmesh, gossip or simulations have changes that are not committed; a record names a commit")
-    orders = Orders(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
-    how = RangeOptions(jobs=jobs, orders=orders, budget_s=budget_s)
     kept = ResultFile(state, found)
     report, _ = run_range(
         seeds,
         options,
         how,
-        runner=lambda left, may_begin: run_seeds(left, options, jobs=jobs, orders=how.orders, may_begin=may_begin),
+        runner=lambda left, may_begin: run_seeds(left, options, jobs=how.jobs, orders=how.orders, may_begin=may_begin),
         kept=kept,
     )
     return found, report
