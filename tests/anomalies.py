@@ -37,7 +37,7 @@ ROWS: Final = (
         "an element vanishes although nobody removed it",
         "a context that claims what was never seen",
         "contexts keep every gap, and no two elements share a dot",
-        types=("test_element_behind_a_gap_does_not_vanish", "test_two_elements_of_one_turn_are_removed_one_by_one"),
+        types=("test_element_after_a_gap_does_not_vanish", "test_two_elements_of_one_turn_are_removed_one_by_one"),
         replication=("test_repair_does_not_remove_what_its_sender_has_not_seen",),
     ),
     Row(
@@ -114,13 +114,13 @@ ROWS: Final = (
         "what a departed node counted is counted twice",
         "two nodes fold it into their own count",
         "nothing is folded: each replica's part stays under its own dots",
-        types=("test_part_of_a_replica_that_left_counts_once_however_it_arrives",),
+        types=("test_contribution_of_a_departed_replica_counts_once",),
     ),
     Row(
         "data of a departed node comes back",
         "it was folded away, and the node returns",
         "the same: what a node brings back is joined, and what was removed meanwhile is not",
-        types=("test_part_of_a_replica_that_left_counts_once_however_it_arrives",),
+        types=("test_contribution_of_a_departed_replica_counts_once",),
         replication=("test_repair_does_not_remove_what_its_sender_has_not_seen",),
     ),
     Row(

@@ -65,7 +65,7 @@ ROWS: Final = (
         "That of the smaller replica id, on all nodes. The other node sends its editors away.",
         "crdtmesh/crdts/yjs/y_document.py",
         (
-            "tests/unit/crdtmesh/crdts/yjs/test_y_document.py::test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere"
+            "tests/unit/crdtmesh/crdts/yjs/test_y_document.py::test_smaller_replica_id_wins_if_one_client_has_two_contents"
         ),
     ),
     Row(
@@ -76,7 +76,7 @@ ROWS: Final = (
         ),
         "crdtmesh/node/data/document_compaction.py",
         (
-            "tests/unit/crdtmesh/node/data/test_document_compaction.py::test_node_that_is_away_holds_nothing_up_and_gets_all_when_it_is_back"
+            "tests/unit/crdtmesh/node/data/test_document_compaction.py::test_unreachable_node_delays_nothing_and_catches_up_later"
         ),
     ),
     Row(
@@ -152,7 +152,7 @@ ROWS: Final = (
         "Who may call an action?",
         "Everyone, unless a policy says `deny`, or there are some that say `allow` and none of them fits.",
         "crdtmesh/edge/policies.py",
-        "tests/unit/crdtmesh/edge/test_policies.py::test_what_denies_wins_and_one_that_allows_is_enough",
+        "tests/unit/crdtmesh/edge/test_policies.py::test_deny_wins_and_one_allow_is_enough",
     ),
     Row(
         "What becomes of a call to a busy actor?",
@@ -178,7 +178,7 @@ ROWS: Final = (
             "the one before."
         ),
         "crdtmesh/sdk/handles/locks.py",
-        "tests/unit/crdtmesh/sdk/handles/test_locks.py::test_one_holds_it_at_a_time_and_tokens_grow",
+        "tests/unit/crdtmesh/sdk/handles/test_locks.py::test_lock_has_one_holder_at_a_time_and_tokens_increase",
     ),
     Row(
         "Who gets the rights of a `BoundedCounter` that a crashed node had?",

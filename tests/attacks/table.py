@@ -52,11 +52,11 @@ ROWS: Final = (
         "cluster's "
         "label in what is authenticated; TLS 1.3 on both sides of every link",
         tests=(
-            f"{SECURITY}::test_a_node_beyond_loopback_without_identity_is_told_two_commands_that_make_one",
-            "tests/unit/gossip/test_security.py::test_another_key_another_label_or_a_flipped_bit_does_not_open",
+            f"{SECURITY}::test_exposed_node_without_an_identity_is_shown_two_commands_that_create_one",
+            "tests/unit/gossip/test_security.py::test_wrong_key_wrong_label_or_a_flipped_bit_fails_decryption",
             f"{PACKETS}::test_plain_text_is_refused_where_there_is_a_key_unless_migrating",
             "tests/contract/test_gossip_agent.py::test_an_encrypted_cluster_lets_nobody_in_without_the_key",
-            f"{TLS}::test_who_is_no_node_of_the_cluster_gets_no_link_and_only_the_judge_knows_why",
+            f"{TLS}::test_foreign_certificate_gets_no_link_and_only_the_verifier_learns_why",
             f"{TLS}::test_plain_bytes_never_cross_between_nodes",
         ),
     ),
@@ -64,7 +64,7 @@ ROWS: Final = (
         attack="Message replay",
         guard="links: TLS. Gossip: a claim counts only with a newer incarnation, and a refuted one never again",
         tests=(
-            f"{OWN}::test_a_recorded_run_that_is_replayed_changes_no_table",
+            f"{OWN}::test_replayed_gossip_changes_no_member_table",
             f"{SWIM}::test_a_stale_announcement_can_not_bring_the_old_address_back",
             f"{REPAIR}::test_duplicate_event_changes_nothing_and_is_not_logged",
         ),
@@ -86,10 +86,10 @@ ROWS: Final = (
         "refutes",
         tests=(
             f"{SWIM}::test_a_false_claim_about_this_node_is_refuted_with_a_higher_incarnation",
-            "tests/unit/gossip/test_exchange.py::test_the_dead_of_others_are_suspects_first_and_the_left_are_left",
+            "tests/unit/gossip/test_exchange.py::test_remote_dead_members_become_suspects_and_left_members_stay_left",
             "tests/unit/gossip/test_probing.py::test_an_ack_with_another_number_does_not_count",
             f"{HOSTILE}::test_payload_of_a_peer_without_a_link_is_rejected",
-            f"{TLS}::test_who_is_no_node_of_the_cluster_gets_no_link_and_only_the_judge_knows_why",
+            f"{TLS}::test_foreign_certificate_gets_no_link_and_only_the_verifier_learns_why",
         ),
         limit="who holds the gossip key can declare members dead or left, which they refute within seconds, and "
         "announce "
@@ -118,9 +118,9 @@ ROWS: Final = (
         attack="Flood of members and tombstones",
         guard="a capped table that keeps who is there, bounded joins and refutations, an allow-list of networks",
         tests=(
-            f"{SWIM}::test_a_full_table_keeps_who_is_there",
+            f"{SWIM}::test_full_table_keeps_its_existing_members",
             "tests/unit/gossip/test_refutation.py::test_a_flood_of_accusations_is_refuted_at_a_bounded_rate",
-            "tests/unit/gossip/test_members.py::test_the_gone_are_forgotten_after_their_time_and_the_present_never",
+            "tests/unit/gossip/test_members.py::test_only_departed_members_are_forgotten_after_their_timeout",
         ),
     ),
     Row(
@@ -140,7 +140,7 @@ ROWS: Final = (
     Row(
         attack="Removals of dots that are yet to come",
         guard="a replica id is 128 random bits, new at each start, so future dots can't be named",
-        tests=(f"{OWN}::test_dots_of_the_next_start_can_not_be_removed_ahead",),
+        tests=(f"{OWN}::test_dots_of_a_future_start_cannot_be_removed_in_advance",),
     ),
     Row(
         attack="Clock poisoning of last-writer-wins",
@@ -177,8 +177,8 @@ ROWS: Final = (
         "command line prints answers as JSON, and as base64 what is nested too deep; 16 MiB a message; "
         "the request of a SQL view is converted in the separate query process",
         tests=(
-            f"{OWN}::test_protobuf_and_json_become_each_other_in_known_places_only",
-            "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_what_would_become_too_many_objects_is_refused",
+            f"{OWN}::test_protobuf_json_conversion_occurs_only_in_known_modules",
+            "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_request_with_too_many_objects_is_refused",
             "tests/unit/crdtmesh/edge/contracts/test_transcoding.py::test_an_answer_nested_beyond_the_stack_is_refused",
             "tests/e2e/test_bombs.py::test_an_any_nested_ten_thousand_deep_is_carried_unread",
             "tests/unit/crdtmesh/wire/test_payloads.py::test_nesting_beyond_the_stack_is_refused",
@@ -187,7 +187,7 @@ ROWS: Final = (
     Row(
         attack="`Any` of a confusing type",
         guard="what a host answers is compared with exact full names; the node parses nothing else",
-        tests=(f"{OWN}::test_a_type_url_that_only_ends_alike_is_no_state",),
+        tests=(f"{OWN}::test_type_url_with_only_a_matching_suffix_is_not_a_state",),
     ),
     Row(
         attack="msgpack bombs",
@@ -202,7 +202,7 @@ ROWS: Final = (
         attack="Unsafe deserialisation",
         guard="no pickle, marshal, eval or import from what came; a lint rule bans them",
         tests=(
-            f"{OWN}::test_no_module_can_run_what_it_reads",
+            f"{OWN}::test_no_module_can_execute_its_input",
             f"{OWN}::test_resource_file_cannot_construct_python_objects",
         ),
     ),
@@ -215,8 +215,8 @@ ROWS: Final = (
             f"{CALLBACKS}::test_each_address_of_a_name_must_be_allowed",
             f"{CALLBACKS}::test_no_other_way_to_write_an_address_is_understood",
             f"{CALLBACKS}::test_the_nodes_own_ports_are_never_called",
-            f"{CALLBACKS}::test_another_machine_can_not_have_this_one_call_itself",
-            "tests/unit/crdtmesh/edge/http_api/test_guard.py::test_a_name_that_leads_to_loopback_is_kept_out",
+            f"{CALLBACKS}::test_remote_client_cannot_register_a_loopback_callback",
+            "tests/unit/crdtmesh/edge/http_api/test_guard.py::test_foreign_name_that_resolves_to_loopback_is_refused",
         ),
     ),
     Row(
@@ -259,9 +259,9 @@ ROWS: Final = (
         guard="names of actors and keys are data in SQLite, never file or table names; names of nodes are a closed "
         "alphabet",
         tests=(
-            f"{OWN}::test_names_of_actors_touch_no_file_and_come_back_as_they_are",
-            "tests/unit/crdtmesh/identity/test_names.py::test_what_only_looks_like_a_name_is_none",
-            "tests/contract/test_joining.py::test_a_name_that_is_none_is_refused",
+            f"{OWN}::test_actor_names_touch_no_file_and_are_returned_unchanged",
+            "tests/unit/crdtmesh/identity/test_names.py::test_malformed_name_is_refused",
+            "tests/contract/test_joining.py::test_invalid_name_is_refused",
         ),
     ),
     Row(
@@ -269,7 +269,7 @@ ROWS: Final = (
         guard="fields are escaped and cut; what an unauthenticated client can cause is logged at a bounded rate",
         tests=(
             f"{LOGS}::test_a_field_can_not_forge_a_line",
-            f"{LOGS}::test_a_long_field_is_cut",
+            f"{LOGS}::test_long_field_is_truncated",
             f"{LOGS}::test_the_rate_limit_lets_a_burst_through_and_then_one_at_a_time",
             "tests/unit/crdtmesh/links/test_session.py::test_text_of_a_peer_is_escaped_in_what_we_log",
             "tests/unit/crdtmesh/edge/test_access.py::test_the_audit_log_is_bounded",

@@ -87,7 +87,7 @@ class Cluster:
         ]
 
 
-def test_a_recorded_run_that_is_replayed_changes_no_table() -> None:
+def test_replayed_gossip_changes_no_member_table() -> None:
     cluster = Cluster(4)
     cluster.run(10)
     for number, swim in enumerate(cluster.members.values()):
@@ -104,7 +104,7 @@ def test_a_recorded_run_that_is_replayed_changes_no_table() -> None:
     assert before == cluster.tables()
 
 
-def test_dots_of_the_next_start_can_not_be_removed_ahead() -> None:
+def test_dots_of_a_future_start_cannot_be_removed_in_advance() -> None:
     mesh = Mesh("ab")
     mesh.connect_all()
     recorded: list[SendTo] = []
@@ -139,7 +139,7 @@ def test_dots_of_the_next_start_can_not_be_removed_ahead() -> None:
         "/" + STATE_MUTATIONS,
     ],
 )
-def test_a_type_url_that_only_ends_alike_is_no_state(type_url: str) -> None:
+def test_type_url_with_only_a_matching_suffix_is_not_a_state(type_url: str) -> None:
     actor = ActorAddress("shop", "list")
     answer = protocol_pb2.ActorInvocationResponse(actor_name="list", actor_system="shop")
     answer.updated_context.state.type_url = type_url
@@ -150,7 +150,7 @@ def test_a_type_url_that_only_ends_alike_is_no_state(type_url: str) -> None:
     assert isinstance(did, InvalidOperation)
 
 
-def test_protobuf_and_json_become_each_other_in_known_places_only() -> None:
+def test_protobuf_json_conversion_occurs_only_in_known_modules() -> None:
     users = {(path.name, name.rpartition(".")[2]) for path, name in _imports() if "json_format." in name}
 
     # Allowed uses: the command line and the web UI display replies, calls follow the user's own `.proto` files, and the
@@ -163,7 +163,7 @@ def test_protobuf_and_json_become_each_other_in_known_places_only() -> None:
     assert printed | called | taken | viewed == users
 
 
-def test_no_module_can_run_what_it_reads() -> None:
+def test_no_module_can_execute_its_input() -> None:
     banned = {"pickle", "marshal", "shelve", "dill", "cloudpickle", "jsonpickle", "yaml", "copyreg"}
     # `controller render` reads Kubernetes resources with the safe loader; the next test checks that.
     assert [("render.py", "yaml")] == [
@@ -216,7 +216,7 @@ NAMES = (
 )
 
 
-def test_names_of_actors_touch_no_file_and_come_back_as_they_are(tmp_path: Path) -> None:
+def test_actor_names_touch_no_file_and_are_returned_unchanged(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     keys = [EntryKey(f"s{name[:40]}", name, "ORSet") for name in NAMES]
 

@@ -20,7 +20,7 @@ async def test_the_node_does_what_the_protocol_says(mesh: Mesh, case: Case) -> N
         await mesh.run(case)
 
 
-async def test_the_suite_runs_by_itself_and_counts(mesh: Mesh) -> None:
+async def test_suite_runs_as_a_command_and_counts_its_cases(mesh: Mesh) -> None:
     await mesh.function.stop()
     addresses = [argument for address in mesh.addresses for argument in ("--address", address)]
     process = await asyncio.create_subprocess_exec(

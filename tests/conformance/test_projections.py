@@ -49,7 +49,7 @@ async def mesh(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Mesh]:
 
 
 @pytest.mark.parametrize("dialect", ALL, ids=lambda dialect: dialect.name)
-async def test_a_projection_is_told_the_states_that_its_subjects_left(mesh: Mesh, dialect: Dialect) -> None:
+async def test_projection_receives_the_states_of_its_sources(mesh: Mesh, dialect: Dialect) -> None:
     test = Run(mesh, f"projections-{secrets.token_hex(6)}")
     mesh.runs[test.system] = test
     left: list[AnyParts] = [("type.googleapis.com/shop.Till", b"\x0a\x01%d" % number) for number in range(5)]

@@ -41,7 +41,7 @@ async def until_closed(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
 
 
 @LOOPS
-def test_a_connection_that_came_about_is_kept_and_its_end_is_told(
+def test_established_connection_is_kept_and_its_close_is_reported(
     new_loop: Callable[[], asyncio.AbstractEventLoop],
 ) -> None:
     async def scenario() -> None:
@@ -63,7 +63,7 @@ def test_a_connection_that_came_about_is_kept_and_its_end_is_told(
 
 
 @LOOPS
-def test_a_call_of_a_user_function_outlasts_a_stall_as_it_connects(
+def test_user_function_call_survives_a_stall_while_connecting(
     new_loop: Callable[[], asyncio.AbstractEventLoop], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     connection_made = client._Connection.connection_made

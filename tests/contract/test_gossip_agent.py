@@ -80,7 +80,7 @@ class Listed:
         self.endpoints.clear()
 
 
-async def test_an_agent_that_moves_is_announced_at_its_new_address_alone(start: Start) -> None:
+async def test_moved_agent_is_announced_only_at_its_new_address(start: Start) -> None:
     listed = Listed()
     agent = await start("a", discoveries=(listed,))
     there = Endpoint("127.0.0.9", agent.local.endpoint.port)
@@ -95,7 +95,7 @@ async def test_agents_join_and_show_their_tags(start: Start) -> None:
     assert all({"mesh": "1"} == (m.tags if (m := agent.member("a")) else None) for agent in agents)
 
 
-async def test_a_member_that_leaves_is_left(start: Start) -> None:
+async def test_leaving_member_is_marked_as_left(start: Start) -> None:
     a, b, c = await three(start)
     events = a.events()
     assert await c.leave()
@@ -132,7 +132,7 @@ async def test_a_member_restarted_before_anyone_noticed_is_updated(start: Start)
     assert {"a", "b", "c"} == present(again)
 
 
-async def test_two_agents_of_one_name_both_hear_of_it_and_the_first_stays(
+async def test_name_conflict_is_reported_to_both_agents_and_the_first_stays(
     start: Start, caplog: pytest.LogCaptureFixture
 ) -> None:
     measured: list[str] = []
@@ -149,7 +149,7 @@ async def test_two_agents_of_one_name_both_hear_of_it_and_the_first_stays(
     assert all((m := agent.member("d")) and m.endpoint == holder.local.endpoint for agent in (a, b, c))
 
 
-async def test_the_list_is_tried_until_somebody_is_there_and_again_when_alone(start: Start) -> None:
+async def test_join_list_is_retried_until_a_peer_responds_and_again_when_alone(start: Start) -> None:
     first = await start("a")
     endpoint = first.local.endpoint
     await first.close()
@@ -159,7 +159,7 @@ async def test_the_list_is_tried_until_somebody_is_there_and_again_when_alone(st
     await until(lambda: {"a", "b"} == present(again) == present(second))
 
 
-async def test_the_list_leads_to_who_was_away_although_nobody_is_alone(start: Start) -> None:
+async def test_join_list_reconnects_a_returning_member_although_no_node_is_alone(start: Start) -> None:
     away = await start("c")
     endpoint = away.local.endpoint
     await away.close()
@@ -222,7 +222,7 @@ async def test_events_and_queries_of_the_serf_layer_reach_the_others(start: Star
     await reader
 
 
-async def test_commands_of_the_serf_layer_want_it_on(start: Start) -> None:
+async def test_serf_commands_require_the_serf_layer(start: Start) -> None:
     a = await start("a")
     with pytest.raises(gossip.GossipError, match="SerfConfig"):
         a.user_event("deploy")
@@ -243,7 +243,7 @@ async def test_the_metrics_hook_gets_each_value(start: Start) -> None:
     assert any(name == "gossip.local_health" for name, _, _ in samples)
 
 
-async def test_a_join_that_reaches_nobody_says_why(start: Start) -> None:
+async def test_failed_join_reports_its_reason(start: Start) -> None:
     a = await start("a")
     gone = await start("b")
     await gone.close()

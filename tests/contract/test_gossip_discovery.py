@@ -69,7 +69,7 @@ async def test_a_node_that_can_send_to_nobody_says_so(caplog: pytest.LogCaptureF
     assert 1 == sum("discovery.mute" in record.message for record in caplog.records)
 
 
-def test_a_node_of_the_other_ip_version_is_named_once_and_not_contacted(caplog: pytest.LogCaptureFixture) -> None:
+def test_node_with_another_ip_version_is_reported_once_and_not_contacted(caplog: pytest.LogCaptureFixture) -> None:
     discovery = MdnsDiscovery()
     discovery._announcement = OWN
     discovery._used = Interfaces({}, (ipaddress.ip_network("fd00::/64"), ipaddress.ip_network("127.0.0.0/8")))

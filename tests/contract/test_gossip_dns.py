@@ -122,7 +122,7 @@ async def find(discovery: DnsDiscovery, count: int) -> list[Endpoint]:
         await discovery.close()
 
 
-async def test_a_plain_name_gives_its_addresses_with_the_port_beside_it() -> None:
+async def test_plain_name_resolves_to_its_addresses_with_the_given_port() -> None:
     assert {7000} == {e.port for e in await find(DnsDiscovery([Endpoint("localhost", 7000)]), 1)}
 
 
@@ -134,7 +134,7 @@ async def test_a_service_gives_names_and_ports_and_is_looked_up_again(server: Na
     assert server.asked >= 3
 
 
-async def test_the_machine_that_a_service_names_is_in_no_domain_of_the_search_list(
+async def test_srv_target_is_resolved_without_the_search_list(
     server: NameServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     known = {"a.example.": "127.0.0.2", "a.example": "127.0.0.66", "of-the-hosts-file": "127.0.0.3"}
@@ -158,7 +158,7 @@ async def test_a_flood_of_records_gives_a_bounded_number_of_candidates(server: N
     assert RECORDS_MAX == len(records) == ADDRESSES_MAX
 
 
-async def test_a_lost_question_is_asked_again(server: NameServer) -> None:
+async def test_lost_query_is_retried(server: NameServer) -> None:
     server.dropped = 1
 
     assert server.services == await look_up_service(SERVICE, server=server.endpoint, timeout_s=0.4)
@@ -166,7 +166,7 @@ async def test_a_lost_question_is_asked_again(server: NameServer) -> None:
 
 
 @pytest.mark.parametrize("size_max", [512, 4096])
-async def test_an_answer_too_long_for_a_packet_comes_whole_by_tcp(server: NameServer, size_max: int) -> None:
+async def test_truncated_response_is_fetched_over_tcp(server: NameServer, size_max: int) -> None:
     server.size_max = size_max
     server.services = [ServiceRecord(f"node-{number}.mesh.example", 7946) for number in range(60)]
 
@@ -174,7 +174,7 @@ async def test_an_answer_too_long_for_a_packet_comes_whole_by_tcp(server: NameSe
     assert 1 == server.asked_by_tcp
 
 
-async def test_a_server_without_edns_is_asked_in_the_old_way(server: NameServer) -> None:
+async def test_server_without_edns_is_queried_without_it(server: NameServer) -> None:
     server.knows_edns = False
 
     assert server.services == await look_up_service(SERVICE, server=server.endpoint)

@@ -81,14 +81,14 @@ async def pair(make: Make) -> tuple[Transport, Recorder, Transport, Recorder]:
     return a, at_a, b, at_b
 
 
-async def test_a_free_port_is_found_and_told(make: Make) -> None:
+async def test_free_port_is_chosen_and_reported(make: Make) -> None:
     a, _, b, _ = await pair(make)
 
     assert 0 not in (a.endpoint.port, b.endpoint.port)
     assert a.endpoint != b.endpoint
 
 
-async def test_a_taken_port_is_named(make: Make) -> None:
+async def test_port_in_use_is_named_in_the_error(make: Make) -> None:
     a, _, _, _ = await pair(make)
 
     with pytest.raises(PortTaken, match=str(a.endpoint.port)):
@@ -115,7 +115,7 @@ async def test_packets_arrive_whole_with_their_source_and_end_with_a_batch(make:
     await at_b.wait_for(lambda: at_b.batches > 0)
 
 
-async def test_a_packet_to_nobody_is_lost_without_a_word(make: Make) -> None:
+async def test_packet_to_an_unused_address_is_dropped_silently(make: Make) -> None:
     a, at_a, b, _ = await pair(make)
     await b.close()
     a.send_datagram(b.endpoint, b"to nobody")
@@ -139,7 +139,7 @@ async def test_a_stream_carries_a_request_and_an_answer_and_ends(make: Make) -> 
     assert {} == at_b.ended
 
 
-async def test_a_stream_to_nobody_ends_with_a_reason(make: Make) -> None:
+async def test_stream_to_an_unused_address_ends_with_a_reason(make: Make) -> None:
     a, at_a, b, _ = await pair(make)
     await b.close()
     a.open_stream(StreamId(1), b.endpoint, b"hello")

@@ -83,7 +83,7 @@ async def host(tmp_path: Path) -> AsyncIterator[Host]:
     await made.server.aclose()
 
 
-async def test_a_new_machine_gets_a_certificate_that_links_and_all_keys(host: Host, tmp_path: Path) -> None:
+async def test_new_machine_gets_a_working_certificate_and_all_keys(host: Host, tmp_path: Path) -> None:
     request = new_request("hall")
     granted = await redeem(host.invite(), "hall", request)
 
@@ -96,13 +96,13 @@ async def test_a_new_machine_gets_a_certificate_that_links_and_all_keys(host: Ho
     assert {"invitation.redeemed": 1, "invitation.refused": 0} == host.server.counters()
 
 
-async def test_a_new_machine_is_sent_where_this_one_is_found_now(host: Host) -> None:
+async def test_new_machine_gets_the_current_address_of_the_inviter(host: Host) -> None:
     host.gossip = "192.0.2.9:7946"
 
     assert "192.0.2.9:7946" == (await redeem(host.invite(), "hall", new_request("hall"))).gossip
 
 
-async def test_a_token_is_good_once_and_the_reason_is_only_in_the_servers_log(
+async def test_token_works_once_and_only_the_server_logs_why_reuse_fails(
     host: Host, caplog: pytest.LogCaptureFixture
 ) -> None:
     token = host.invite()
@@ -115,7 +115,7 @@ async def test_a_token_is_good_once_and_the_reason_is_only_in_the_servers_log(
     assert any("ended" in str(record.__dict__) for record in caplog.records if record.levelno == logging.WARNING)
 
 
-async def test_many_at_once_get_one(host: Host) -> None:
+async def test_only_one_of_many_concurrent_redemptions_succeeds(host: Host) -> None:
     token = host.invite()
     host.invite()
     names = [f"n{number}" for number in range(CONNECTIONS_MAX - 1)]
@@ -124,7 +124,7 @@ async def test_many_at_once_get_one(host: Host) -> None:
     assert 1 == len([answer for answer in answers if not isinstance(answer, BaseException)])
 
 
-async def test_without_an_open_invitation_the_port_says_nothing_and_the_log_why(
+async def test_port_stays_silent_without_an_open_invitation_and_logs_why(
     host: Host, caplog: pytest.LogCaptureFixture
 ) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", host.port)
@@ -149,7 +149,7 @@ async def test_guessing_ends_the_invitation(host: Host) -> None:
     assert TRIES_MAX + 1 == host.server.refused
 
 
-async def test_who_is_wrong_too_often_is_no_longer_served(host: Host) -> None:
+async def test_client_with_too_many_failed_attempts_is_blocked(host: Host) -> None:
     host.invite()
     token = replace(host.invite(), id="ff" * 8)
     for _ in range(FAILURES_MAX):
@@ -160,7 +160,7 @@ async def test_who_is_wrong_too_often_is_no_longer_served(host: Host) -> None:
 
 
 @pytest.mark.parametrize("name", ["kitchen", "member"])
-async def test_nobody_becomes_a_node_that_is_there_already(host: Host, name: str) -> None:
+async def test_name_of_an_existing_node_is_refused(host: Host, name: str) -> None:
     host.members.add("member")
     token = host.invite()
     with pytest.raises(IdentityError, match="taken"):
@@ -169,12 +169,12 @@ async def test_nobody_becomes_a_node_that_is_there_already(host: Host, name: str
 
 
 @pytest.mark.parametrize("name", ["../x", "", "a/b", "x" * 129])
-async def test_a_name_that_is_none_is_refused(host: Host, name: str) -> None:
+async def test_invalid_name_is_refused(host: Host, name: str) -> None:
     with pytest.raises(IdentityError, match="refuses"):
         await redeem(host.invite(), name, new_request("x"))
 
 
-async def test_the_secret_is_not_told_to_a_server_of_another_authority(host: Host, tmp_path: Path) -> None:
+async def test_secret_is_not_sent_to_a_server_of_another_authority(host: Host, tmp_path: Path) -> None:
     thief = Host(tmp_path / "thief")
     thief.port = await thief.server.start("127.0.0.1", 0)
     thief.invite()
@@ -254,7 +254,7 @@ LOOPS = [asyncio.new_event_loop, uvloop.new_event_loop]
 
 
 @pytest.mark.parametrize("new_loop", LOOPS, ids=["asyncio", "uvloop"])
-def test_a_greeting_is_heard_that_is_there_before_the_server_looks(
+def test_greeting_that_arrives_before_the_server_reads_is_handled(
     tmp_path: Path, new_loop: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
     async def scenario() -> None:

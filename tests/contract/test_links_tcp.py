@@ -43,7 +43,7 @@ async def test_two_nodes_connect_once_and_ten_thousand_messages_arrive_in_order(
         assert 1 == len(a.manager._connections)
 
 
-async def test_a_peer_whose_link_port_is_closed_is_told_of_until_it_opens() -> None:
+async def test_closed_link_port_of_a_peer_is_reported_until_it_opens() -> None:
     a, b = Node("a"), Node("b")
     async with running(a, b):
         a.manager.set_peers({"b": replace(b.address, port=NOBODY)})
@@ -123,7 +123,7 @@ def stalls_as_it_connects(monkeypatch: pytest.MonkeyPatch, stall_s: float) -> No
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
-def test_a_stall_beyond_the_time_limit_of_a_dial_leaves_a_link_that_carries_messages(
+def test_link_works_after_a_stall_longer_than_the_dial_timeout(
     monkeypatch: pytest.MonkeyPatch, new_loop: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
     stalls_as_it_connects(monkeypatch, 0.3)
@@ -162,7 +162,7 @@ async def test_node_that_membership_never_learns_of_is_refused_in_bounded_time()
         assert [] == a.ups + b.ups
 
 
-async def test_start_that_membership_does_not_mean_gets_no_link() -> None:
+async def test_start_id_that_membership_does_not_expect_gets_no_link() -> None:
     a, b = Node("a"), Node("b", handshake_timeout_s=0.2, connect_timeout_s=0.1)
     async with running(a, b):
         stale = PeerAddress(b.address.host, b.address.port, b"b-older")
@@ -214,7 +214,7 @@ async def test_nodes_of_two_clusters_never_link_and_both_know_why(caplog: pytest
     assert details
 
 
-async def test_node_that_is_told_its_own_address_under_another_name_gives_up_politely() -> None:
+async def test_node_that_dials_itself_under_another_name_closes_cleanly() -> None:
     a = Node("a")
     async with running(a):
         a.manager.set_peers({"z": PeerAddress(a.address.host, a.address.port, b"z")})
@@ -280,7 +280,7 @@ class Distrust(PlainLinks):
 
 
 @pytest.mark.parametrize("distrusting", ["a", "b"])
-async def test_hello_that_the_channel_does_not_prove_gets_no_link_and_is_not_told_why(distrusting: str) -> None:
+async def test_unauthenticated_hello_gets_no_link_and_no_reason(distrusting: str) -> None:
     nodes = {name: Node(name, security=Distrust() if name == distrusting else None) for name in ("a", "b")}
     async with running(*nodes.values()):
         for node in nodes.values():
@@ -293,7 +293,7 @@ async def test_hello_that_the_channel_does_not_prove_gets_no_link_and_is_not_tol
 
 
 @pytest.mark.parametrize("number", range(len(hostile_streams())))
-async def test_hostile_stream_is_counted_and_cut_and_the_links_that_are_stay(number: int) -> None:
+async def test_hostile_stream_is_counted_and_closed_and_existing_links_stay(number: int) -> None:
     a, b = Node("a"), Node("b")
     async with running(a, b):
         a.knows(b)

@@ -142,7 +142,7 @@ REFUSED: dict[str, tuple[Refused, str]] = {
 
 @pytest.mark.parametrize("dials", [True, False])
 @pytest.mark.parametrize("case", REFUSED)
-async def test_who_is_no_node_of_the_cluster_gets_no_link_and_only_the_judge_knows_why(
+async def test_foreign_certificate_gets_no_link_and_only_the_verifier_learns_why(
     office: Office, tmp_path: Path, case: str, dials: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     make, words = REFUSED[case]
@@ -233,7 +233,7 @@ async def test_a_renewed_certificate_is_used_without_a_restart_and_links_stay(of
         assert 1 == len(b.ups)
 
 
-async def test_an_authority_is_replaced_by_believing_two_for_a_while(office: Office, tmp_path: Path) -> None:
+async def test_authority_is_replaced_by_trusting_both_for_a_while(office: Office, tmp_path: Path) -> None:
     new = Office(tmp_path / "new")
     both = office.authority.certificate + new.authority.certificate
     office.trusted.write_bytes(both)
@@ -260,7 +260,7 @@ async def test_an_authority_is_replaced_by_believing_two_for_a_while(office: Off
         (lambda office: office.trusted.write_bytes(Authority.new("c", now=NOW).certificate), "not one that peers"),
     ],
 )
-def test_files_that_no_peer_would_believe_are_refused_and_a_reload_keeps_the_old_ones(
+def test_untrusted_files_are_refused_and_a_reload_keeps_the_old_files(
     office: Office, spoil: Callable[[Office], object], words: str
 ) -> None:
     security = office.security("a")

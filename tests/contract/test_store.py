@@ -127,7 +127,7 @@ def test_deleted_row_is_gone_and_may_return(bench: Bench) -> None:
     assert [StateRecord(b"b", b"2")] == reloaded(bench, group)
 
 
-def test_trim_cuts_the_oldest_rows_and_never_its_own_group(bench: Bench) -> None:
+def test_trim_removes_the_oldest_rows_and_never_its_own_group(bench: Bench) -> None:
     first: list[Record] = [LogRecord(b"1"), LogRecord(b"2"), LogRecord(b"3")]
     assert [LogRecord(b"3"), LogRecord(b"4")] == reloaded(bench, first, [LogRecord(b"4"), TrimLog(2)])
 

@@ -74,7 +74,7 @@ async def node(nodes: Nodes) -> LocalNode:
     return made
 
 
-async def test_replies_forwards_effects_and_failures_reach_who_called(node: LocalNode) -> None:
+async def test_replies_forwards_effects_and_failures_reach_the_caller(node: LocalNode) -> None:
     async with grpc.aio.insecure_channel(node.grpc) as channel, Client(node.grpc) as client:
         kit = Kit(channel, client)
         await _check_unary(kit)

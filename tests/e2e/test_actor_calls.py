@@ -105,7 +105,7 @@ async def test_an_order_takes_from_a_stock(mesh: Client) -> None:
     assert 3 == await mesh.counter("depot", "milk", parent="stock").get()
 
 
-async def test_a_refusal_that_nobody_catches_goes_on(mesh: Client) -> None:
+async def test_uncaught_refusal_propagates_to_the_caller(mesh: Client) -> None:
     with pytest.raises(Refused) as refused:
         await mesh.actor(Order, "ben").place("honey", 2)
     assert ("sold_out", {"left": 0}) == (refused.value.reason, refused.value.values)
@@ -121,30 +121,30 @@ async def test_a_repeated_order_takes_once(mesh: Client) -> None:
     assert 2 == Order.tries
 
 
-async def test_the_caller_is_named_and_nothing_else_is_told(mesh: Client) -> None:
+async def test_callee_gets_the_callers_name_and_nothing_else(mesh: Client) -> None:
     assert ["dora"] == await mesh.actor(Order, "dora").ask("milk")
 
 
-async def test_an_action_that_can_not_wait_is_told_so(mesh: Client) -> None:
+async def test_action_that_cannot_await_a_call_gets_an_error(mesh: Client) -> None:
     with pytest.raises(HandlerError, match="place_now: only an async action"):
         await mesh.actor(Order, "emil").place_now("milk")
 
 
-async def test_a_circle_is_refused_only_where_a_turn_would_wait_for_itself(mesh: Client) -> None:
+async def test_call_cycle_is_refused_only_if_a_turn_would_wait_for_itself(mesh: Client) -> None:
     assert "a b c" == await mesh.actor(Order, "a").round(["b", "c"])
     async with asyncio.timeout(5):
         with pytest.raises(HandlerError, match=r"depot/a.* waits for this call"):
             await mesh.actor(Order, "a").round(["b", "a"])
 
 
-async def test_an_actor_that_nobody_serves_is_named(mesh: Client) -> None:
+async def test_error_names_an_actor_without_a_host(mesh: Client) -> None:
     with pytest.raises(HandlerError, match=r"UnknownActor: .*nobody"):
         await mesh.actor(Order, "fritz").lose()
     with pytest.raises(UnknownActor):
         await mesh.invoke("depot", "nobody", "do")
 
 
-async def test_a_call_has_the_time_that_is_left_of_its_turn(mesh: Client) -> None:
+async def test_nested_call_inherits_the_remaining_time_of_its_turn(mesh: Client) -> None:
     with pytest.raises(CallTimeout):
         await mesh.actor(Order, "gerd", timeout=0.5).hang()
     async with asyncio.timeout(5):  # the stock is free again

@@ -44,7 +44,7 @@ SERVICES = {"crdtmesh.v1.Actors", "crdtmesh.v1.ActorHost", "crdtmesh.v1.State", 
         (("invoke", "test/echo", "fail", '"on purpose"'), "handler_error", "on purpose"),
     ],
 )
-async def test_a_call_that_can_not_be_names_the_reason_and_applies_nothing(
+async def test_invalid_call_names_the_reason_and_applies_nothing(
     trio: Trio, arguments: tuple[str, ...], code: str, hint: str
 ) -> None:
     ran = await crdtmesh(*arguments, "--format", "json", endpoint=trio.a.grpc)
@@ -64,7 +64,7 @@ async def test_a_call_that_can_not_be_names_the_reason_and_applies_nothing(
         ("echo", "fail", "on purpose", HandlerError, "on purpose"),
     ],
 )
-async def test_a_routed_call_fails_in_the_same_words(
+async def test_routed_call_fails_with_the_same_message(
     trio: Trio, actor: str, action: str, argument: str, error: type[CallError], hint: str
 ) -> None:
     async with Client(trio.b.grpc) as client:
@@ -74,7 +74,7 @@ async def test_a_routed_call_fails_in_the_same_words(
     assert NOT_APPLIED == failed.value.outcome
 
 
-async def test_a_missing_key_names_the_nearest(trio: Trio) -> None:
+async def test_missing_key_suggests_the_nearest_key(trio: Trio) -> None:
     update = ("state", "update", "test/apples", "increment", "--type", "PNCounter")
     assert 0 == (await crdtmesh(*update, endpoint=trio.a.grpc)).code
 
@@ -84,7 +84,7 @@ async def test_a_missing_key_names_the_nearest(trio: Trio) -> None:
     assert "did you mean 'test/apples'?" in ran.err
 
 
-async def test_a_state_that_is_there_in_another_way_is_named_as_a_shell_takes_it(trio: Trio) -> None:
+async def test_hint_for_a_similar_state_is_quoted_for_the_shell(trio: Trio) -> None:
     for key in ("pears", "basket\x1fmary"):
         update = ("state", "update", f"test/{key}", "increment", "--type", "PNCounter")
         assert 0 == (await crdtmesh(*update, endpoint=trio.a.grpc)).code
@@ -140,7 +140,7 @@ async def _reads(node: LocalNode, text: str) -> bool:
         return text == str(document["body"])
 
 
-async def test_a_handler_that_fails_leaves_nothing_of_its_turn(trio: Trio) -> None:
+async def test_failed_handler_changes_nothing(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         before = await client.invoke("test", "count", "value")
         ran = await crdtmesh("invoke", "test/count", "add_and_fail", "7", endpoint=trio.a.grpc)
@@ -150,7 +150,7 @@ async def test_a_handler_that_fails_leaves_nothing_of_its_turn(trio: Trio) -> No
 
 
 @pytest.mark.parametrize("with_host", [True, False], ids=["hosted", "routed"])
-async def test_a_timeout_is_unknown(trio: Trio, with_host: bool) -> None:
+async def test_timeout_has_an_unknown_outcome(trio: Trio, with_host: bool) -> None:
     async with Client((trio.a if with_host else trio.b).grpc) as client:
         with pytest.raises(CallTimeout) as failed:
             await client.invoke("test", "echo", "wait", 5, timeout=0.3)
@@ -168,7 +168,7 @@ async def test_a_unary_call_that_takes_too_long_says_so_within_its_deadline(trio
     assert ("timeout", "unknown") == (trailers["crdtmesh-error"], trailers["crdtmesh-outcome"])
 
 
-async def test_a_refused_spawn_says_so_in_its_trailers(trio: Trio) -> None:
+async def test_refused_spawn_is_reported_in_the_trailers(trio: Trio) -> None:
     async with grpc.aio.insecure_channel(trio.a.grpc) as channel:
         ids = [actor_pb2.ActorId(system="test", name="x", parent="nobody")]
         call = actors_pb2_grpc.ActorsStub(channel).Spawn(protocol_pb2.SpawnRequest(actors=ids))
@@ -179,7 +179,7 @@ async def test_a_refused_spawn_says_so_in_its_trailers(trio: Trio) -> None:
     assert ("invalid_request", "not_applied") == (trailers["crdtmesh-error"], trailers["crdtmesh-outcome"])
 
 
-async def test_a_stop_that_fails_half_way_is_unknown(trio: Trio) -> None:
+async def test_partly_failed_stop_has_an_unknown_outcome(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         await client.invoke("test", "count", "value")
         with pytest.raises(CallError) as failed:
@@ -191,13 +191,13 @@ async def test_a_stop_that_fails_half_way_is_unknown(trio: Trio) -> None:
     assert "not_applied" == failed.value.outcome
 
 
-async def test_the_port_of_http_is_told_from_no_node(trio: Trio) -> None:
+async def test_http_port_is_distinguished_from_a_missing_node(trio: Trio) -> None:
     ran = await crdtmesh("status", "--endpoint", trio.a.http, "--timeout", "1", "--format", "json")
 
     assert "does not speak gRPC" in ran.error()["error"]
 
 
-async def test_no_node_at_the_address_is_said_before_the_deadline(trio: Trio) -> None:
+async def test_missing_node_is_reported_before_the_deadline(trio: Trio) -> None:
     ran = await crdtmesh("status", "--endpoint", "127.0.0.1:1", "--timeout", "1", "--format", "json")
 
     assert ("not_connected", NOT_APPLIED) == (ran.error()["code"], ran.error()["outcome"])
@@ -226,7 +226,9 @@ async def test_a_negative_number_is_an_argument_not_an_option(trio: Trio) -> Non
         (("config", "show"), {"name", "cluster", "data_dir"}),
     ],
 )
-async def test_every_command_speaks_json_and_text(trio: Trio, arguments: tuple[str, ...], keys: set[str]) -> None:
+async def test_every_command_supports_json_and_text_output(
+    trio: Trio, arguments: tuple[str, ...], keys: set[str]
+) -> None:
     if arguments[:2] == ("state", "get"):
         update = ("state", "update", "test/form", "add", '"milk"', "--type", "ORSet")
         assert 0 == (await crdtmesh(*update, endpoint=trio.b.grpc)).code
@@ -265,7 +267,7 @@ async def test_stream_and_unary_calls_give_the_same_answers(trio: Trio) -> None:
 
 
 @pytest.mark.parametrize("with_host", [True, False], ids=["hosted", "routed"])
-async def test_a_stream_whose_caller_has_no_more_to_ask_ends_behind_the_last_reply(trio: Trio, with_host: bool) -> None:
+async def test_half_closed_stream_ends_after_the_last_reply(trio: Trio, with_host: bool) -> None:
     names = [
         actors_pb2.Binding(handle=1, actor=actor_pb2.ActorId(system="test", name="echo")),
         actors_pb2.Binding(handle=1, action="wait"),

@@ -17,7 +17,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, Trio
 
 
-async def test_a_client_hears_what_actors_broadcast_on_whatever_node_they_are(trio: Trio) -> None:
+async def test_client_receives_broadcasts_from_actors_on_any_node(trio: Trio) -> None:
     async with Client(trio.b.grpc) as reader, Client(trio.a.grpc) as client:
         heard: list[ChannelMessage] = []
 
@@ -62,13 +62,13 @@ async def test_the_command_line_prints_what_is_broadcast(trio: Trio) -> None:
     assert ("test/bert", 0) == (line["publisher"], line["lagged"])
 
 
-async def test_a_topic_that_can_not_be_one_is_refused(trio: Trio) -> None:
+async def test_invalid_topic_is_refused(trio: Trio) -> None:
     async with Client(trio.b.grpc) as client, contextlib.aclosing(client.subscribe("test", "a\nb")) as messages:
         with pytest.raises(CallError, match="printable"):
             await anext(messages)
 
 
-async def test_a_stopped_actor_is_out_of_memory_on_all_nodes_and_comes_back_with_its_state(nodes: Nodes) -> None:
+async def test_stopped_actor_is_passivated_on_all_nodes_and_keeps_its_state(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     async with Client(a.grpc) as client:
 
@@ -86,7 +86,7 @@ async def test_a_stopped_actor_is_out_of_memory_on_all_nodes_and_comes_back_with
             await client.stop("test", "carts")
 
 
-async def test_a_watch_says_that_its_reader_came_and_that_it_went(trio: Trio) -> None:
+async def test_watch_reports_when_its_reader_joins_and_leaves(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client, Client(trio.b.grpc) as other, asyncio.timeout(30):
         watching = client.answers("test", "room", "people", "ann", on_open="enter", on_cancel="leave")
         async with contextlib.aclosing(watching) as seen:

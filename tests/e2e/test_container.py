@@ -158,7 +158,7 @@ def folder() -> Iterator[Path]:
         yield Path(path)
 
 
-def test_a_container_makes_its_identity_once_and_is_a_right_process_1(folder: Path) -> None:
+def test_container_creates_its_identity_once_and_behaves_as_pid_1(folder: Path) -> None:
     with container(folder, *UP, variables=BESIDE) as first:
         ready, printed = first.ready()
 
@@ -188,7 +188,7 @@ def test_a_first_start_that_fails_leaves_the_name_to_the_next_one(folder: Path) 
     assert not (folder / "crdtmesh.toml").exists()
 
 
-def test_a_volume_that_has_joined_is_that_node_in_later_containers(folder: Path) -> None:
+def test_joined_volume_keeps_its_node_identity_in_later_containers(folder: Path) -> None:
     with container(folder / "first", *UP, variables={**BESIDE, "CRDTMESH_NAME": "first"}) as first:
         first.ready()
         token = first.run("crdtmesh", "invite").split()[-1]

@@ -48,7 +48,7 @@ def method(channel: Any, shape: str, name: str, answer: str) -> Any:
     )
 
 
-async def test_grpc_has_them_as_metadata(node: LocalNode) -> None:
+async def test_grpc_carries_headers_and_trailers_as_metadata(node: LocalNode) -> None:
     sent = ((INITIAL, "seen"), (TRAILING, BYTES), ("authorization", "Bearer secret"))
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         unary = method(channel, "unary_unary", "UnaryCall", "SimpleResponse")
@@ -65,7 +65,7 @@ async def test_grpc_has_them_as_metadata(node: LocalNode) -> None:
         assert (BYTES, "not_applied") == (trailers[TRAILING], trailers["crdtmesh-outcome"])
 
 
-async def test_grpc_takes_a_long_key_every_time(node: LocalNode) -> None:
+async def test_grpc_always_accepts_a_long_key(node: LocalNode) -> None:
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         unary = method(channel, "unary_unary", "UnaryCall", "SimpleResponse")
         for _ in range(12):  # at this size, gRPC's own limit rejects every third call
@@ -90,7 +90,7 @@ async def test_an_action_reads_the_requests_of_its_call(node: LocalNode) -> None
         assert "unknown" == dict(raised.value.trailing_metadata() or ())["crdtmesh-outcome"]
 
 
-async def test_connect_and_paths_have_them_as_headers(node: LocalNode) -> None:
+async def test_connect_and_http_routes_carry_metadata_as_headers(node: LocalNode) -> None:
     async with ClientSession(f"http://{node.http}", headers={**ASKED, **SECRETS}) as session:
         for path in (f"{SERVICE}/UnaryCall", "/unary"):
             async with session.post(path, json={"responseSize": 1}) as answer:
@@ -130,7 +130,7 @@ async def test_grpc_web_has_trailers_in_its_last_frame(node: LocalNode) -> None:
     assert {"grpc-status": "0", TRAILING: ASKED[TRAILING]} == dict(line.split(": ") for line in end.splitlines())
 
 
-async def test_messages_above_a_limit_are_refused_and_cost_no_other_call(node: LocalNode) -> None:
+async def test_oversized_messages_are_refused_without_affecting_other_calls(node: LocalNode) -> None:
     sizes = messages["ResponseParameters"]
     async with grpc.aio.insecure_channel(node.grpc, options=[("grpc.max_receive_message_length", -1)]) as channel:
         unary = method(channel, "unary_unary", "UnaryCall", "SimpleResponse")

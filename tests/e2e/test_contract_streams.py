@@ -68,7 +68,7 @@ def numbers(*values: int) -> list[Int32Value]:
     return [Int32Value(value=value) for value in values]
 
 
-async def test_a_generator_answers_with_a_stream_and_each_step_is_kept(node: LocalNode) -> None:
+async def test_generator_streams_its_responses_and_commits_each_step(node: LocalNode) -> None:
     async with grpc.aio.insecure_channel(node.grpc) as channel:
         count = method(channel, "unary_stream", "Counter/Count")
         # More messages than the node prefetches.
@@ -96,7 +96,7 @@ async def test_each_message_of_a_stream_is_a_request_of_its_own(node: LocalNode)
         assert [0, 1, *range(40)] == [answer async for answer in call]
 
 
-async def test_a_reader_that_goes_away_or_is_late_closes_the_generator(node: LocalNode, tmp_path: Path) -> None:
+async def test_cancelled_or_timed_out_reader_closes_the_generator(node: LocalNode, tmp_path: Path) -> None:
     gone, late, ready = (tmp_path / name for name in ("gone", "late", "ready"))
     ready.touch()
     async with grpc.aio.insecure_channel(node.grpc) as channel:
@@ -115,7 +115,7 @@ async def test_a_reader_that_goes_away_or_is_late_closes_the_generator(node: Loc
         assert await eventually(lambda: _is_there(_closed(late)))
 
 
-async def test_streams_that_never_end_are_made_no_faster_than_they_are_read(node: LocalNode, tmp_path: Path) -> None:
+async def test_endless_streams_are_produced_no_faster_than_they_are_read(node: LocalNode, tmp_path: Path) -> None:
     # Otherwise gRPC grows its receive window with the machine's speed, and buffers any number of messages.
     window = ("grpc.http2.bdp_probe", 0)
     async with grpc.aio.insecure_channel(node.grpc, options=[window]) as channel:
@@ -160,7 +160,7 @@ async def _is_sum(add: Any, expected: int) -> bool:
     return expected == total
 
 
-async def test_http_has_a_stream_as_lines_or_events(node: LocalNode, tmp_path: Path) -> None:
+async def test_http_serves_a_stream_as_lines_or_events(node: LocalNode, tmp_path: Path) -> None:
     async with ClientSession(f"http://{node.http}") as session:
         # Test both the node's own server and aiohttp, which handles unusual requests, because each writes streams.
         for number, method in enumerate((session.get, _unusual(session))):

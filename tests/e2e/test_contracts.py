@@ -189,7 +189,7 @@ async def test_json_of_other_callers_becomes_the_message_of_the_contract(greeter
     assert "tour.Greeting expected" in failed.error()["error"]
 
 
-async def test_the_manuals_contract_is_served_as_it_stands_there(tmp_path: Path) -> None:
+async def test_contract_in_the_manual_is_served_as_written(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs" / "guides/contracts.md").read_text()
     files = re.findall(r"`([\w/.]+)`:\n\n```\w+\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)[:2]
     up = next(line for line in page.splitlines() if line.startswith("crdtmesh up"))

@@ -40,7 +40,7 @@ async def test_a_host_that_dies_in_a_call_leaves_its_outcome_unknown_and_is_star
     assert "host.ended" in node.log_path.read_text()
 
 
-async def test_a_host_that_froze_is_left_and_is_welcome_again(nodes: Nodes) -> None:
+async def test_frozen_host_is_disconnected_and_can_reconnect(nodes: Nodes) -> None:
     node = await nodes.start("a", actors=True)
     assert await eventually(lambda: hosted([node]))
     started = next(line for line in node.log_path.read_text().splitlines() if "host.started" in line)
@@ -60,7 +60,7 @@ async def test_a_host_that_froze_is_left_and_is_welcome_again(nodes: Nodes) -> N
         assert 3 == await client.invoke("test", "count", "value")
 
 
-async def test_a_killed_node_spends_what_its_earlier_run_had_rights_to(trio: Trio) -> None:
+async def test_killed_node_recovers_the_rights_of_its_earlier_run(trio: Trio) -> None:
     stock = ("test", "stock", "BoundedCounter")
     async with Client(trio.c.grpc) as client:
         await client.state.update(*stock, Operation("increment", (10,)))

@@ -28,7 +28,7 @@ async def voters(node: LocalNode) -> list[str]:
     return [name for system in (await status(node)).systems if system.system == "_mesh" for name in system.voters]
 
 
-async def test_only_a_node_whose_data_goes_with_it_is_taken_off_the_voters_by_a_stop(
+async def test_only_a_node_with_ephemeral_storage_leaves_the_voter_list_on_stop(
     nodes: Nodes, memory: Path, tmp_path: Path
 ) -> None:
     a = await nodes.start("a")

@@ -28,7 +28,7 @@ async def test_three_nodes_find_each_other_by_mdns_and_ignore_another_cluster(no
     assert {"stranger": "alive"} == await member_states(stranger)
 
 
-async def test_two_nodes_of_one_name_are_both_told(nodes: Nodes, tmp_path: Path) -> None:
+async def test_name_conflict_is_reported_to_both_nodes(nodes: Nodes, tmp_path: Path) -> None:
     first = await nodes.start("same")
     (tmp_path / "other").mkdir()
     arguments = ("--join", first.gossip, "--discovery", "static")
@@ -65,7 +65,7 @@ async def test_node_that_takes_the_place_of_a_dead_one_of_its_name_is_no_conflic
     assert await eventually(quiet, timeout_s=10)
 
 
-async def test_nodes_with_different_gossip_keys_are_both_told(nodes: Nodes, tmp_path: Path) -> None:
+async def test_gossip_key_mismatch_is_reported_to_both_nodes(nodes: Nodes, tmp_path: Path) -> None:
     files = [tmp_path / name for name in ("first.keys", "second.keys")]
     for file in files:
         write_secret(file, encode_keys([secrets.token_bytes(32)]))

@@ -126,7 +126,7 @@ async def test_others_take_over_the_actors_of_a_node_whose_disk_is_full(nodes: N
         assert await eventually(are_taken_over)
 
 
-async def test_a_stop_tells_when_the_disk_refuses_what_did_not_wait_for_it(nodes: Nodes, small_disk: Path) -> None:
+async def test_stop_reports_deferred_writes_that_the_disk_refused(nodes: Nodes, small_disk: Path) -> None:
     where = ("--data-dir", str(small_disk / "a"), "--socket", str(nodes.folder / "s"))
     node = await nodes.start("a", *where, "--durability", "later=none")
     async with Client(node.grpc) as client:

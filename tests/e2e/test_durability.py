@@ -13,7 +13,7 @@ MODES = ("--durability", "later=none", "--durability", "soon=interval(60000)")
 
 
 @pytest.mark.parametrize(("is_killed", "kept"), [(False, [5, 5, 5]), (True, [0, 0, 5])])
-async def test_a_plain_stop_keeps_everything_and_a_crash_what_did_wait(
+async def test_clean_stop_keeps_all_writes_and_a_crash_keeps_synced_writes(
     nodes: Nodes, is_killed: bool, kept: list[int]
 ) -> None:
     a = await nodes.start("a", *MODES)
@@ -32,7 +32,7 @@ async def test_a_plain_stop_keeps_everything_and_a_crash_what_did_wait(
     assert kept == [0 if entry is None else entry.value for entry in found]
 
 
-async def test_a_mode_that_is_none_stops_the_start(nodes: Nodes) -> None:
+async def test_invalid_durability_mode_prevents_startup(nodes: Nodes) -> None:
     ran = await crdtmesh("up", "--name", "x", "--durability", "x=fast", endpoint="127.0.0.1:1")
     assert 2 == ran.code
     assert "expected sync, interval(1)" in ran.err

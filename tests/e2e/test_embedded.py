@@ -101,7 +101,7 @@ async def started_worker(data: Path) -> asyncio.subprocess.Process:
     )
 
 
-async def test_workers_share_one_node_and_none_of_them_takes_it_along(data: Path) -> None:
+async def test_workers_share_one_node_that_outlives_each_of_them(data: Path) -> None:
     workers = [await started_worker(data) for _ in range(3)]
     starts = {await worker.stdout.readline() for worker in workers if worker.stdout is not None}
     assert 1 == len(starts)
@@ -116,7 +116,7 @@ async def test_workers_share_one_node_and_none_of_them_takes_it_along(data: Path
         assert 3 == entry.value
 
 
-async def test_requests_after_the_death_of_the_node_do_not_notice_it(data: Path) -> None:
+async def test_requests_succeed_after_the_node_has_died(data: Path) -> None:
     async with crdtmesh.embedded("home", data_dir=data, actors=SYSTEM) as mesh:
         for count in (1, 2):
             assert count == await mesh.invoke("home", "door", "open")
@@ -133,7 +133,7 @@ async def test_requests_after_the_death_of_the_node_do_not_notice_it(data: Path)
         assert 3 == await mesh.invoke("home", "door", "open")
 
 
-async def test_a_process_that_was_forked_while_the_node_started_does_not_keep_others_out(data: Path) -> None:
+async def test_fork_during_node_startup_does_not_lock_others_out(data: Path) -> None:
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", FORKING, str(data)), stdout=subprocess.PIPE, start_new_session=True
     )
@@ -161,7 +161,7 @@ async def test_a_node_that_dies_while_its_user_has_too_many_files_open_comes_bac
     attachment.close()
 
 
-async def test_who_does_not_wait_for_the_node_is_no_user_of_it(data: Path) -> None:
+async def test_process_that_stops_waiting_for_the_node_is_not_its_user(data: Path) -> None:
     embedded = crdtmesh.embedded("home", data_dir=data)
 
     async def give_up() -> None:
@@ -173,7 +173,7 @@ async def test_who_does_not_wait_for_the_node_is_no_user_of_it(data: Path) -> No
     assert embedded._attachment._connection is None
 
 
-async def test_it_is_the_node_of_the_command_line_and_its_data(data: Path, tmp_path: Path) -> None:
+async def test_embedded_node_shares_its_data_with_the_command_line(data: Path, tmp_path: Path) -> None:
     node = LocalNode("home", tmp_path, cluster="crdtmesh")
     await node.start()
     async with crdtmesh.embedded("home", data_dir=data) as mesh:
@@ -185,7 +185,7 @@ async def test_it_is_the_node_of_the_command_line_and_its_data(data: Path, tmp_p
         assert 5 == entry.value
 
 
-async def test_up_says_whose_node_it_waits_for_and_goes_on_with_its_data(data: Path, tmp_path: Path) -> None:
+async def test_up_names_the_embedded_node_that_it_waits_for_and_reuses_its_data(data: Path, tmp_path: Path) -> None:
     worker = await started_worker(data)
     assert worker.stdout is not None
     assert await worker.stdout.readline()
@@ -221,7 +221,7 @@ async def test_a_process_whose_folder_was_removed_has_a_node_too(
         assert 1 == await mesh.counter("home", "visits").increment()
 
 
-async def test_a_node_with_other_settings_is_refused_by_what_differs(data: Path) -> None:
+async def test_node_with_other_settings_is_refused_with_the_difference(data: Path) -> None:
     async with crdtmesh.embedded("home", data_dir=data):
         with pytest.raises(ConfigError, match="expected_nodes is 0 there, 3 here"):
             await crdtmesh.embedded("home", data_dir=data, expected_nodes=3).__aenter__()
@@ -262,7 +262,7 @@ async def test_a_node_that_can_not_start_says_why(tmp_path: Path) -> None:
         ("", "no node that can be shared"),
     ],
 )
-async def test_what_else_listens_at_the_socket_is_named_and_left_alone(
+async def test_foreign_listener_on_the_socket_is_reported_and_left_alone(
     tmp_path: Path, first_line: object, reason: str
 ) -> None:
     path = users_socket_of(tmp_path)
@@ -278,7 +278,7 @@ async def test_what_else_listens_at_the_socket_is_named_and_left_alone(
         assert path.exists()
 
 
-async def test_another_project_under_the_same_name_is_told_whose_node_it_shares(data: Path, tmp_path: Path) -> None:
+async def test_project_with_the_same_name_is_warned_that_it_shares_a_node(data: Path, tmp_path: Path) -> None:
     async with crdtmesh.embedded("home", data_dir=data):
         program = "import sys, crdtmesh\nwith crdtmesh.embedded('home', data_dir=sys.argv[1]) as mesh: mesh.status()"
         other = await asyncio.create_subprocess_exec(
@@ -290,7 +290,7 @@ async def test_another_project_under_the_same_name_is_told_whose_node_it_shares(
     )
 
 
-def test_actors_that_are_no_system_are_refused_at_once() -> None:
+def test_actors_that_are_not_a_system_are_refused_at_once() -> None:
     with pytest.raises(TypeError, match="expected a System, or the text 'module:system'"):
         crdtmesh.embedded("shop", actors=object)
 

@@ -101,7 +101,7 @@ async def test_beyond_loopback_endpoints_need_a_certificate(tmp_path: Path) -> N
     assert "tokens issue" in ran.err
 
 
-async def test_a_token_lets_in_and_its_role_decides(guarded: Guarded) -> None:
+async def test_token_authenticates_and_its_role_authorizes(guarded: Guarded) -> None:
     await guarded.start()
     node = guarded.node
     tokens = {
@@ -163,9 +163,7 @@ async def test_arguments_of_delayed_calls_are_for_operators(guarded: Guarded) ->
         assert "forbidden" == ran.error()["code"], (command, ran)
 
 
-async def test_a_client_certificate_lets_in_and_one_of_another_authority_does_not(
-    guarded: Guarded, tmp_path: Path
-) -> None:
+async def test_client_certificate_is_accepted_only_from_the_right_authority(guarded: Guarded, tmp_path: Path) -> None:
     await guarded.start("--api-auth", "certificate")
     alice = Path((await guarded.admin("certs", "issue", "alice", "--role", "operator")).json()["certificate"])
     other = Guarded(Nodes(tmp_path / "other"))
@@ -178,7 +176,7 @@ async def test_a_client_certificate_lets_in_and_one_of_another_authority_does_no
         assert 0 != (await guarded.client("status", "--timeout", "3", certificate=certificate)).code
 
 
-async def test_health_alone_answers_who_lacks_the_certificate_that_all_clients_need(guarded: Guarded) -> None:
+async def test_only_health_responds_without_a_required_client_certificate(guarded: Guarded) -> None:
     await guarded.start("--api-auth", "certificate")
     token = (await guarded.admin("tokens", "issue", "all", "--role", "operator")).json()["token"]
     asked = {(method, path) for path, method in OWN_PATHS.items()}
@@ -192,7 +190,7 @@ async def test_health_alone_answers_who_lacks_the_certificate_that_all_clients_n
     assert " 403 " in await guarded.http("/mesh/y/a/b", header=socket, token=token)
 
 
-async def test_who_cannot_have_tls_is_told_why_at_once(guarded: Guarded, tmp_path: Path) -> None:
+async def test_client_that_cannot_use_tls_gets_the_reason_at_once(guarded: Guarded, tmp_path: Path) -> None:
     await guarded.start()
     other = Guarded(Nodes(tmp_path / "other"))
     await other.admin("certs", "init")
@@ -207,7 +205,7 @@ async def test_who_cannot_have_tls_is_told_why_at_once(guarded: Guarded, tmp_pat
     assert "does not speak TLS" in plain.error()["error"]
 
 
-async def test_plain_text_gets_nothing(guarded: Guarded) -> None:
+async def test_plain_text_client_gets_no_response(guarded: Guarded) -> None:
     await guarded.start()
     plain = await crdtmesh("status", "--timeout", "3", endpoint=guarded.endpoint.removeprefix("tls:"))
 

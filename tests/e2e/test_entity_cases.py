@@ -175,14 +175,14 @@ def rows(cases: dict[str, Any]) -> pytest.MarkDecorator:
 
 
 @rows(EVENT_SOURCED)
-async def test_event_sourced(pair: dict[str, Client], case: str, calls: str) -> None:
+async def test_event_sourced_entity_cases_pass(pair: dict[str, Client], case: str, calls: str) -> None:
     await _entity(pair["a"], "event-sourced", case, calls)
     emitted = [event.value["value"] async for event in pair["a"].history(SYSTEM, case, parent="event-sourced")]
     assert await pair["a"].invoke(SYSTEM, case, "process", [], parent="event-sourced") == "".join(emitted)
 
 
 @rows(VALUES)
-async def test_values(pair: dict[str, Client], case: str, calls: str) -> None:
+async def test_value_entity_cases_pass(pair: dict[str, Client], case: str, calls: str) -> None:
     await _entity(pair["a"], "value", case, calls)
 
 
@@ -216,7 +216,7 @@ async def _served(client: Client, names: Sequence[str]) -> bool:
 
 
 @rows(REPLICATED)
-async def test_replicated(pair: dict[str, Client], case: str, calls: str) -> None:
+async def test_replicated_entity_cases_pass(pair: dict[str, Client], case: str, calls: str) -> None:
     name, type_name = case.split()
     for call in calls.split("|"):
         asked, _, expected = call.partition("=")

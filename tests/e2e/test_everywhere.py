@@ -14,7 +14,7 @@ from tests.e2e.conftest import Nodes, hosted, linked
 from tests.e2e.watch import member_states
 
 
-async def test_each_node_answers_for_itself_and_one_that_stands_still_is_an_error_in_its_place(nodes: Nodes) -> None:
+async def test_call_to_all_nodes_returns_an_error_for_a_stalled_node(nodes: Nodes) -> None:
     first = await nodes.start("a", actors=True)
     mesh = [first, *[await nodes.start(name, join=first, actors=True) for name in "bc"]]
     assert await eventually(lambda: linked(mesh))

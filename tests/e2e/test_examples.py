@@ -61,7 +61,7 @@ async def test_the_commands_of_an_example_print_what_it_promises(nodes: Nodes, n
         assert await eventually(says, timeout_s=15.0 if is_read else 0.0), command
 
 
-async def test_eggs_are_done_after_their_time_and_the_clock_ticks_by_itself(nodes: Nodes) -> None:
+async def test_egg_timer_finishes_on_time_and_the_clock_ticks_by_itself(nodes: Nodes) -> None:
     node, _ = await started(nodes, "kitchen")
     async with Client(node.grpc) as client:
         assert "boiling" == await client.invoke("kitchen", "eggs", "boil", {"seconds": 0.2})
@@ -79,7 +79,7 @@ async def test_eggs_are_done_after_their_time_and_the_clock_ticks_by_itself(node
         assert await eventually(ticked)
 
 
-async def test_a_visitor_is_in_the_room_for_as_long_as_it_runs(nodes: Nodes) -> None:
+async def test_visitor_is_in_the_room_while_its_program_runs(nodes: Nodes) -> None:
     node, ((_, *visit), (_, *people), (_, *say)) = await started(nodes, "chat")
     visitor = await start_python(*visit, endpoint=node.grpc)
     assert visitor.stdout is not None

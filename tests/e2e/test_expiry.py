@@ -13,7 +13,7 @@ from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, linked
 
 
-async def test_what_expires_is_gone_on_every_node_unless_it_is_touched(nodes: Nodes) -> None:
+async def test_entry_expires_on_every_node_unless_it_is_touched(nodes: Nodes) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))
@@ -38,7 +38,7 @@ async def test_what_expires_is_gone_on_every_node_unless_it_is_touched(nodes: No
     assert kept.expires_at == shown["expires_at"]
 
 
-async def test_a_ttl_that_is_none_or_a_type_that_cannot_expire_is_refused(nodes: Nodes) -> None:
+async def test_invalid_ttl_or_a_type_that_cannot_expire_is_refused(nodes: Nodes) -> None:
     a = await nodes.start("a")
     wrong = await crdtmesh("state", "update", "test/x", "add", "1", "--ttl", "soon", endpoint=a.grpc)
     assert 2 == wrong.code

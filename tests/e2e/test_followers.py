@@ -15,7 +15,7 @@ ACTORS = ("--actors", "tests.e2e.sales:system")
 CARTS = ("ann", "bob", "cem")
 
 
-async def test_each_event_once(nodes: Nodes) -> None:
+async def test_projection_gets_each_event_once_across_node_restarts(nodes: Nodes) -> None:
     a = await nodes.start("a", *ACTORS)
     trio = [a, *await asyncio.gather(*(nodes.start(name, *ACTORS, join=a) for name in "bc"))]
     assert await eventually(lambda: linked(trio))

@@ -38,7 +38,7 @@ async def warnings(node: LocalNode) -> str:
     return "\n".join((await status(node)).warnings)
 
 
-async def test_of_two_machines_that_began_alone_the_older_one_decides_and_the_other_adds(nodes: Nodes) -> None:
+async def test_older_of_two_single_nodes_wins_and_the_other_merges_its_data(nodes: Nodes) -> None:
     desktop = await nodes.start("desktop")
     assert "anna" == await take(desktop, "window", "anna")
     laptop = await nodes.start("laptop")
@@ -68,7 +68,7 @@ async def is_taken(node: LocalNode, seat: str, person: str) -> bool:
     return entry is not None and entry.value == person
 
 
-async def test_a_machine_that_lost_its_disk_has_the_state_when_it_is_ready_and_takes_nothing_away(
+async def test_node_that_lost_its_disk_is_ready_with_the_state_and_removes_nothing(
     nodes: Nodes,
 ) -> None:
     first = await nodes.start("a")
@@ -82,7 +82,7 @@ async def test_a_machine_that_lost_its_disk_has_the_state_when_it_is_ready_and_t
     assert "anna" == await take(second, "window", "bert")
 
 
-async def test_pods_that_start_together_find_each_other_and_give_one_seat_away_once(nodes: Nodes) -> None:
+async def test_pods_that_start_together_form_one_mesh_and_assign_a_seat_once(nodes: Nodes) -> None:
     known = [await nodes.start("pod-0", "--expected-nodes", "3")]
     assert "ready" == (await status(known[0])).state, "no other pod would start before"
     known += await asyncio.gather(
@@ -94,9 +94,7 @@ async def test_pods_that_start_together_find_each_other_and_give_one_seat_away_o
     assert 1 == len(set(told))
 
 
-async def test_an_invited_machine_that_cannot_reach_the_mesh_waits_and_says_for_whom(
-    nodes: Nodes, tmp_path: Path
-) -> None:
+async def test_invited_node_waits_for_an_unreachable_mesh_and_names_its_inviter(nodes: Nodes, tmp_path: Path) -> None:
     identity = tmp_path / "identity"
     (identity / "nodes").mkdir(parents=True)
     (identity / "nodes" / "b.inviter").write_text("a")

@@ -49,7 +49,7 @@ async def machine(tmp_path: Path, page: str) -> AsyncIterator[Machine]:
 
 
 @pytest.mark.parametrize("page", PAGES)
-async def test_the_pages_commands_print_what_it_says(machine: Machine, page: str) -> None:
+async def test_commands_of_each_guide_print_the_documented_output(machine: Machine, page: str) -> None:
     found = [(line, expected) for line, expected in commands(page) if not line.startswith(STARTS)]
     assert found
 
@@ -79,7 +79,7 @@ async def check(machine: Machine, line: str, expected: list[str]) -> None:
         await asyncio.sleep(0.2)
 
 
-async def test_a_program_brings_its_own_node(tmp_path: Path) -> None:
+async def test_program_starts_its_own_embedded_node(tmp_path: Path) -> None:
     made = Machine.make(tmp_path / "home", cluster=tmp_path.name)
     for name in [name for name in made.environment if name.startswith("CRDTMESH_")]:
         del made.environment[name]  # the node would read them as settings

@@ -81,7 +81,7 @@ def words(response: Response) -> str:
     return str(NODE.schema.RegistrationResponse.FromString(response.body).status.message)
 
 
-async def test_the_unix_socket_serves_the_same(nodes: Nodes) -> None:
+async def test_unix_socket_serves_the_same_api(nodes: Nodes) -> None:
     async with function() as here:
         node = await nodes.start("a", "--user-function-port", str(here.server.port))
 
@@ -90,7 +90,7 @@ async def test_the_unix_socket_serves_the_same(nodes: Nodes) -> None:
         assert 0o600 == stat.S_IMODE(Path(node.http_socket).stat().st_mode)
 
 
-async def test_several_user_functions_stand_beside_one_node(nodes: Nodes) -> None:
+async def test_several_user_functions_share_one_node(nodes: Nodes) -> None:
     async with function("first") as first, function("second") as second:
         node = await nodes.start("a", "--user-function-port", str(first.server.port))
         assert 200 == (await register(node.http)).status
@@ -163,7 +163,7 @@ async def lone(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[LocalN
         await made.kill()
 
 
-async def test_a_client_that_asks_first_is_told_to_send_its_body(lone: LocalNode) -> None:
+async def test_client_that_expects_100_continue_receives_it(lone: LocalNode) -> None:
     reader, writer = await asyncio.open_connection(*lone.http.split(":"))
     head, _, body = post("/api/v1/system/s/actors/a/invoke", BODY, dict(NODE.headers)).partition(b"\r\n\r\n")
     writer.write(head + b"\r\nExpect: 100-continue\r\n\r\n")
@@ -174,7 +174,7 @@ async def test_a_client_that_asks_first_is_told_to_send_its_body(lone: LocalNode
     writer.close()
 
 
-async def test_a_user_function_that_is_away_is_told_withdrawn_and_found_again(nodes: Nodes) -> None:
+async def test_unreachable_user_function_is_reported_withdrawn_and_found_again(nodes: Nodes) -> None:
     async with function() as here:
         a = await nodes.start("a", "--user-function-port", str(here.server.port))
         b = await nodes.start("b", join=a)
@@ -202,7 +202,7 @@ async def _is_listed(node: LocalNode, expected: bool) -> bool:
     return ("shops/clerk" in (await crdtmesh("actors", "list", endpoint=node.grpc)).out) is expected
 
 
-async def test_a_user_function_that_is_gone_keeps_no_other_definition_of_its_actors_out(nodes: Nodes) -> None:
+async def test_dead_user_function_does_not_block_a_new_definition_of_its_actors(nodes: Nodes) -> None:
     template = ActorSpec(name="clerk", actions=["say"], kind="UNNAMED")
     node = await nodes.start("a")
     async with function("first") as first, function("second") as second:
@@ -215,7 +215,7 @@ async def test_a_user_function_that_is_gone_keeps_no_other_definition_of_its_act
         assert "second" == await said_by(node.http)
 
 
-async def test_another_nodes_refusal_finds_a_user_function_that_is_gone(nodes: Nodes) -> None:
+async def test_refusal_at_another_node_detects_a_dead_user_function(nodes: Nodes) -> None:
     template = ActorSpec(name="clerk", actions=["say"], kind="UNNAMED")
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
@@ -286,7 +286,7 @@ async def _has_request(here: Function) -> bool:
     return bool(here.server.requests)
 
 
-async def test_turns_beyond_the_connections_wait_for_one(nodes: Nodes) -> None:
+async def test_turns_wait_if_all_connections_are_busy(nodes: Nodes) -> None:
     async with function() as here:
         node = await nodes.start("a", "--user-function-port", str(here.server.port))
         names = [f"clerk-{number}" for number in range(200)]

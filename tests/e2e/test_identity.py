@@ -61,7 +61,7 @@ async def test_beyond_loopback_a_node_without_identity_is_refused_with_two_comma
     assert not (tmp_path / "a").exists()
 
 
-async def test_nodes_of_one_authority_link_by_tls_and_state_crosses(nodes: Nodes, identities: Identities) -> None:
+async def test_nodes_of_one_authority_link_over_tls_and_replicate(nodes: Nodes, identities: Identities) -> None:
     await identities.authority("c", "a", "b")
     a = await nodes.start("a", *identities.flags("c"), actors=True)
     b = await nodes.start("b", *identities.flags("c"), join=a)
@@ -91,7 +91,7 @@ async def _stays_out(insider: LocalNode, outsider: LocalNode) -> None:
 
 
 @pytest.mark.parametrize("wrong", ["authority", "gossip key", "secret", "no identity"])
-async def test_a_node_with_something_wrong_never_joins(nodes: Nodes, identities: Identities, wrong: str) -> None:
+async def test_node_with_wrong_credentials_never_joins(nodes: Nodes, identities: Identities, wrong: str) -> None:
     await identities.authority("good", "a", "b")
     await identities.authority("other", "b")
     shutil.copytree(identities.path("good"), identities.path("bad"))

@@ -40,7 +40,7 @@ async def test_a_job_restarts_elsewhere_only_if_its_node_is_killed(nodes: Nodes,
             assert 0 == await stopping
 
 
-async def test_the_commands_of_jobs(nodes: Nodes) -> None:
+async def test_job_commands_work_on_a_real_node(nodes: Nodes) -> None:
     node = await nodes.start("a", actors=True)
     submitted = await crdtmesh("submit", "test/echo", "echo", "film", "--id", "order 7", endpoint=node.grpc)
     assert "order 7" == submitted.out.strip()

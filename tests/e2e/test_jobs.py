@@ -86,7 +86,7 @@ async def test_a_job_is_followed_and_found_again_by_its_id(mesh: Client) -> None
     go_on.clear()
 
 
-async def test_a_host_has_no_more_at_once_than_the_limit(mesh: Client) -> None:
+async def test_host_runs_no_more_jobs_than_its_limit(mesh: Client) -> None:
     jobs = [await mesh.submit("media", "render", "encode", name) for name in "abc"]
     assert "running" == await phase_of(jobs[1], "running")
     assert "waiting" == (await jobs[2].status()).phase
@@ -123,7 +123,7 @@ async def test_a_synchronous_handler_has_a_thread_and_ends_when_it_is_cancelled(
     assert await eventually(has_ended)
 
 
-async def test_how_a_job_failed_is_told_as_of_a_call(mesh: Client) -> None:
+async def test_job_failure_is_reported_like_a_call_failure(mesh: Client) -> None:
     job = await mesh.submit("media", "render", "fail", job_id="no film")
     with pytest.raises(Refused, match="there is no such film") as refused:
         await job.result()
@@ -138,7 +138,7 @@ async def test_how_a_job_failed_is_told_as_of_a_call(mesh: Client) -> None:
         await mesh.job("nothing").result()
 
 
-async def test_the_client_for_scripts_has_jobs_too(mesh: Client) -> None:
+async def test_synchronous_client_supports_jobs(mesh: Client) -> None:
     def script() -> list[Any]:
         with sync.Client(str(mesh.address)) as client:
             job = client.submit("media", "render", "block", 0.6)

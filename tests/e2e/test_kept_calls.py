@@ -59,7 +59,7 @@ async def test_a_dead_letter_is_retried_from_another_node(trio: Trio) -> None:
     assert (1, True) == (missing.code, found["id"] in missing.err)
 
 
-async def test_what_can_not_be_a_schedule_is_refused_with_its_cause(trio: Trio) -> None:
+async def test_invalid_schedule_is_refused_with_its_cause(trio: Trio) -> None:
     for times, words in (("0 0 30 2 *", "never comes"), ("at six in the morning", "Bad"), ("0 6 * *", "fields")):
         ran = await crdtmesh("invoke", "test/echo", "echo", "--cron", times, "--format", "json", endpoint=trio.a.grpc)
         assert ("invalid_request", True) == (ran.error()["code"], words in ran.error()["error"])

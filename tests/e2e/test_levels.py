@@ -91,7 +91,7 @@ async def test_calls_of_actors_take_levels_in_their_metadata(trio: Trio) -> None
         assert "unknown" == late.value.outcome
 
 
-async def test_member_that_is_gone_is_removed_from_the_majorities(trio: Trio) -> None:
+async def test_dead_member_can_be_removed_from_the_voters(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         with pytest.raises(InvalidRequest):
             await client.remove_member("c")
@@ -112,7 +112,7 @@ async def test_member_that_is_gone_is_removed_from_the_majorities(trio: Trio) ->
         assert {"removed": False, "systems": []} == again.json()
 
 
-async def test_commands_take_levels_and_say_what_became_of_the_update(nodes: Nodes) -> None:
+async def test_commands_take_levels_and_report_the_outcome(nodes: Nodes) -> None:
     node = await nodes.start("a", "--expected-nodes", "3")
     update = ("state", "update", "shops/milk", "increment", "5", "--type", "PNCounter", "--format", "json")
     ran = await crdtmesh(*update, "--write", "local", endpoint=node.grpc)
@@ -142,7 +142,7 @@ async def test_commands_take_levels_and_say_what_became_of_the_update(nodes: Nod
     assert ["a"] == [member["name"] for member in listed.json()["members"]]
 
 
-async def test_names_that_no_entry_can_have_are_refused_at_every_level(trio: Trio) -> None:
+async def test_invalid_entry_names_are_refused_at_every_level(trio: Trio) -> None:
     async with Client(trio.a.grpc) as client:
         for system, key in (("s" * 256, "stock"), ("test", "k" * 1_025)):
             with pytest.raises(InvalidRequest):

@@ -17,7 +17,7 @@ async def test_a_killed_lock_ends_its_command(nodes: Nodes) -> None:
     assert -9 == (await crdtmesh("lock", "jobs/count", "--", "sh", "-c", code, endpoint=a.grpc)).code
 
 
-async def test_a_command_that_ends_takes_along_what_it_has_started(nodes: Nodes) -> None:
+async def test_ending_command_also_ends_its_child_processes(nodes: Nodes) -> None:
     a = await nodes.start("a")
     code = "(sleep 600 &); sleep 600 & exit 3"
     assert 3 == (await crdtmesh("lock", "jobs/count", "--", "sh", "-c", code, endpoint=a.grpc)).code

@@ -72,7 +72,7 @@ async def api(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Api]:
         await nodes.kill()
 
 
-async def test_a_node_tells_of_itself_and_of_the_mesh(api: Api) -> None:
+async def test_node_reports_its_status_and_the_mesh(api: Api) -> None:
     assert {"nodes": ["a"], "trial": []} == await api.get("")
     status = await api.get("status")
     assert ("a", "ready") == (status["name"], status["state"])
@@ -109,7 +109,7 @@ async def test_a_list_comes_in_pages(api: Api) -> None:
     assert 400 == (await api.ask("GET", "state/pages?limit=0")).status
 
 
-async def test_reads_and_removals_go_by_the_level_that_is_asked_for(api: Api) -> None:
+async def test_reads_and_removals_use_the_requested_level(api: Api) -> None:
     body = {"type": "ORSet", "operations": [{"name": "add", "arguments": ["x"]}], "write": "majority"}
     assert 200 == (await api.ask("POST", "state/levels/k", body)).status
 
@@ -128,7 +128,7 @@ async def test_an_action_is_called_with_its_argument(api: Api) -> None:
     assert (404, "not_applied") == (missing.status, (await missing.json())["error"]["outcome"])
 
 
-async def test_another_method_is_told_which_ones_there_are(api: Api) -> None:
+async def test_wrong_http_method_gets_the_list_of_allowed_methods(api: Api) -> None:
     refused = await api.ask("PUT", "state/shops/milk", {})
 
     assert (405, "DELETE, GET, HEAD, POST") == (refused.status, refused.headers["Allow"])
@@ -150,7 +150,7 @@ async def test_a_page_of_another_site_neither_reads_nor_writes(api: Api) -> None
     assert 404 == (await api.ask("GET", "state/s/k")).status
 
 
-async def test_what_can_not_be_read_is_refused_in_words(api: Api) -> None:
+async def test_malformed_request_is_refused_with_a_message(api: Api) -> None:
     bodies: list[Any] = [[], {}, {"operations": "add"}, {"operations": [{"arguments": []}]}, {"operations": [1]}]
     for body in bodies:
         refused = await api.ask("POST", "state/s/k", body)
@@ -163,7 +163,7 @@ async def test_what_can_not_be_read_is_refused_in_words(api: Api) -> None:
     assert "add" in (await unknown.json())["error"]["message"]
 
 
-async def test_the_stream_goes_on_where_it_was(api: Api) -> None:
+async def test_event_stream_resumes_where_it_stopped(api: Api) -> None:
     async def write(item: str) -> None:
         body = {"type": "ORSet", "operations": [{"name": "add", "arguments": [item]}]}
         await api.ask("POST", "state/streamed/list", body)
@@ -200,7 +200,7 @@ async def test_the_page_comes_with_a_policy_that_lets_only_its_own_files_run(api
         assert 404 == other.status
 
 
-async def test_the_address_alone_leads_to_the_page_but_for_a_foreign_name(api: Api) -> None:
+async def test_root_path_leads_to_the_web_ui_except_for_a_foreign_host_name(api: Api) -> None:
     root = f"http://{api.address}/"
     browser = {"Accept": "text/html,application/xhtml+xml"}
     async with api.session.get(root, headers=browser, allow_redirects=False) as found:
@@ -209,7 +209,7 @@ async def test_the_address_alone_leads_to_the_page_but_for_a_foreign_name(api: A
         assert 403 == refused.status
 
 
-async def test_the_last_changes_of_an_entry_say_who_made_them_and_what_it_read_as(api: Api) -> None:
+async def test_recent_changes_show_their_writers_and_values(api: Api) -> None:
     for name in ("add", "remove"):
         body = {"type": "ORSet", "operations": [{"name": name, "arguments": ["milk"]}]}
         await api.ask("POST", "state/changed/list", body)
@@ -226,7 +226,7 @@ async def test_the_last_changes_of_an_entry_say_who_made_them_and_what_it_read_a
     assert [] == (await api.get("changes/changed/other?type=ORSet"))["changes"]
 
 
-async def test_whatever_is_asked_of_an_entry_that_is_not_there_is_not_found(api: Api) -> None:
+async def test_every_request_for_a_missing_entry_returns_not_found(api: Api) -> None:
     answers = [await api.ask("GET", f"{question}/nowhere/list") for question in ("state", "explain", "changes")]
     error = {"code": "not_found", "message": "no state under nowhere/list", "outcome": "not_applied"}
     assert [(404, {"error": error})] * 3 == [(answer.status, await answer.json()) for answer in answers]
@@ -238,7 +238,7 @@ async def test_whatever_is_asked_of_an_entry_that_is_not_there_is_not_found(api:
     assert 400 == (await api.ask("GET", "explain/twice/list")).status  # the key is ambiguous
 
 
-async def test_what_came_together_is_one_message_for_who_asks_so(api: Api) -> None:
+async def test_simultaneous_changes_are_batched_on_request(api: Api) -> None:
     for key in "abc":
         operations = [{"name": "increment", "arguments": [1]}]
         await api.ask("POST", f"state/batched/{key}", {"type": "PNCounter", "operations": operations})
@@ -253,7 +253,7 @@ async def test_what_came_together_is_one_message_for_who_asks_so(api: Api) -> No
     assert last
 
 
-async def test_rates_of_actions_are_measured_from_the_question_on(api: Api) -> None:
+async def test_action_rates_are_measured_from_the_first_request(api: Api) -> None:
     async def measured() -> bool:
         calls = [api.ask("POST", "actors/test/echo/echo", "x") for _ in range(20)]
         told, *_ = await asyncio.gather(api.get("calls?seconds=0.5"), *calls)
@@ -278,7 +278,7 @@ async def test_a_call_in_flight_is_reported_until_its_callers_are_gone(api: Api)
     assert await eventually(is_over)
 
 
-async def test_the_document_has_the_actions_that_a_host_has_told(api: Api) -> None:
+async def test_openapi_document_lists_the_actions_of_a_host(api: Api) -> None:
     document = await api.get("openapi.json")
 
     validate(document)

@@ -15,7 +15,7 @@ from tests.e2e.cli import crdtmesh, eventually
 from tests.e2e.conftest import Nodes, Trio, start_trio
 
 
-async def test_a_named_subscription_gets_what_came_while_no_program_read(trio: Trio) -> None:
+async def test_named_subscription_keeps_messages_while_it_has_no_reader(trio: Trio) -> None:
     async with Client(trio.a.grpc) as a, Client(trio.b.grpc) as b, Client(trio.c.grpc) as c:
         async with contextlib.aclosing(b.subscribe("test", "orders", name="billing")) as messages:
             first = asyncio.ensure_future(anext(messages))
@@ -47,7 +47,7 @@ async def test_a_named_subscription_gets_what_came_while_no_program_read(trio: T
         assert not await a.unsubscribe("test", "orders", "billing")
 
 
-async def test_what_is_published_and_called_while_a_node_starts_waits_for_it(nodes: Nodes) -> None:
+async def test_messages_and_calls_wait_for_a_starting_node(nodes: Nodes) -> None:
     node = await nodes.start("a", actors=True)
     await node.stop()
     starting = asyncio.create_task(node.start())
@@ -65,7 +65,7 @@ async def test_what_is_published_and_called_while_a_node_starts_waits_for_it(nod
     await starting
 
 
-async def test_who_may_not_call_a_listening_action_may_not_publish_to_it(nodes: Nodes) -> None:
+async def test_publishing_needs_permission_to_call_the_subscribed_action(nodes: Nodes) -> None:
     folder = nodes.folder / "identity" / "policies"
     folder.mkdir(parents=True)
     (folder / "one.policy").write_text("type: deny\nactions: receive\ntarget_actors: billing@orders\n")

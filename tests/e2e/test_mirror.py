@@ -27,7 +27,7 @@ from tests.e2e.cli import crdtmesh, eventually, start_python
 from tests.e2e.conftest import Nodes
 
 
-async def test_sql_is_answered_and_a_mirror_follows_over_a_killed_node(nodes: Nodes, tmp_path: Path) -> None:
+async def test_sql_works_and_a_mirror_survives_a_killed_node(nodes: Nodes, tmp_path: Path) -> None:
     a = await nodes.start("a")
     file = tmp_path / "state.sqlite"
 
@@ -176,7 +176,7 @@ class Bounded(Client):
         yield
 
 
-async def test_what_one_watch_cannot_have_is_split_and_new_letters_are_found(
+async def test_oversized_watch_is_split_and_new_prefixes_are_found(
     nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(mirror, "_SPLIT_MIN", 1)

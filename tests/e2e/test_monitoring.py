@@ -22,7 +22,7 @@ FAMILY = re.compile(r"^# TYPE (\S+)", re.MULTILINE)
 METRIC = re.compile(r"\b(?:crdtmesh|http|process)_[a-z_]+")
 
 
-async def test_alerts_and_board_ask_for_metrics_that_a_node_has(nodes: Nodes) -> None:
+async def test_alerts_and_dashboard_use_only_existing_metrics(nodes: Nodes) -> None:
     node = await nodes.start("a")
     async with aiohttp.ClientSession() as session, session.get(f"http://{node.http}/metrics") as response:
         text = await response.text()

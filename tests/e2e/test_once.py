@@ -14,7 +14,7 @@ async def once(node: LocalNode, *arguments: str, code: str) -> Ran:
     return await crdtmesh("once", *arguments, "--", "sh", "-c", code, endpoint=node.grpc)
 
 
-async def test_one_of_many_that_try_at_once_runs_it(nodes: Nodes, tmp_path: Path) -> None:
+async def test_only_one_of_many_concurrent_attempts_runs_the_command(nodes: Nodes, tmp_path: Path) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))
@@ -27,7 +27,7 @@ async def test_one_of_many_that_try_at_once_runs_it(nodes: Nodes, tmp_path: Path
     assert 5 == sum(each.err.startswith("jobs/nightly was ") for each in tried)
 
 
-async def test_what_has_failed_is_run_again_on_request_alone(nodes: Nodes) -> None:
+async def test_failed_command_is_rerun_only_on_request(nodes: Nodes) -> None:
     a = await nodes.start("a")
 
     assert 3 == (await once(a, "jobs/one", code="exit 3")).code

@@ -51,7 +51,7 @@ async def test_an_opaque_actor_outlives_its_node_with_its_state_and_its_schedule
     assert after.node in {node.pid for node in others}
 
 
-async def test_a_node_that_stood_still_undoes_nothing_of_what_others_did_with_its_actor(nodes: Nodes) -> None:
+async def test_paused_node_does_not_undo_the_writes_of_other_nodes_to_its_actor(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     b, c = await asyncio.gather(nodes.start("b", join=a, actors=True), nodes.start("c", join=a, actors=True))
     trio = [a, b, c]
@@ -126,7 +126,7 @@ async def test_an_instance_starts_from_an_earlier_state_once(nodes: Nodes) -> No
         assert ["milk", "salt"] == (await client.invoke("test", "mary", "show", returns=Goods)).items
 
 
-async def test_a_name_that_calls_another_actor_is_not_spawned(nodes: Nodes) -> None:
+async def test_instance_is_not_spawned_under_the_name_of_another_actor(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     assert await eventually(lambda: hosted([a]))
 
@@ -137,7 +137,7 @@ async def test_a_name_that_calls_another_actor_is_not_spawned(nodes: Nodes) -> N
             await client.invoke("test", "mary", "show")
 
 
-async def test_large_states_are_taken_up_again_all_at_once_and_on_another_node(nodes: Nodes) -> None:
+async def test_large_states_are_restored_concurrently_and_on_another_node(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     names = [f"basket-{number}" for number in range(10)]
     large = "x" * LARGE_BYTES

@@ -51,7 +51,7 @@ async def node(nodes: Nodes, tmp_path: Path) -> LocalNode:
     return made
 
 
-async def test_a_page_calls_a_contract_with_a_ticket_and_nothing_else(node: LocalNode) -> None:
+async def test_browser_ticket_allows_contract_calls_and_nothing_else(node: LocalNode) -> None:
     async with Client(node.grpc) as client:
         ticket = await client.ticket("hello/Clock", call=True)
 
@@ -78,7 +78,7 @@ async def test_a_page_calls_a_contract_with_a_ticket_and_nothing_else(node: Loca
         assert (403, False) == (refused.status, "Access-Control-Allow-Origin" in refused.headers)
 
 
-async def test_browsers_hear_before_a_call_which_pages_may(node: LocalNode) -> None:
+async def test_cors_preflight_names_the_allowed_origins(node: LocalNode) -> None:
     wants = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "authorization"}
     for path in ("/tour.Clock/Count", "/wait", "/tour.Clock/Nothing"):
         may = await ask(node, "OPTIONS", path, {"Origin": SHOP, **wants})

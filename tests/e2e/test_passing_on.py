@@ -13,7 +13,7 @@ async def add(node: LocalNode, *, write: str | None = None) -> None:
         await client.state.update("test", "stock", "PNCounter", Operation("increment", (1,)), write=write)
 
 
-async def test_updates_are_everywhere_some_intervals_later(nodes: Nodes) -> None:
+async def test_updates_reach_all_nodes_within_a_few_intervals(nodes: Nodes) -> None:
     option = ("--push-interval-ms", "300")
     first = await nodes.start("a", *option)
     mesh = [first, *[await nodes.start(name, *option, join=first) for name in "bcd"]]

@@ -133,7 +133,7 @@ async def pods(tmp_path: Path) -> AsyncIterator[Pods]:
         await made.kill()
 
 
-async def test_pods_lose_nothing(pods: Pods) -> None:
+async def test_scaling_pods_loses_no_write(pods: Pods) -> None:
     await pods.scale(VOTERS)
     is_over = asyncio.Event()
     done = 0

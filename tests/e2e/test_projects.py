@@ -73,7 +73,7 @@ def answer_of(request: urllib.request.Request | str) -> str:
         return str(response.read().decode())
 
 
-def test_four_workers_share_a_node_and_no_later_request_notices_a_death(project: Path) -> None:
+def test_four_workers_share_a_node_and_survive_its_death(project: Path) -> None:
     (port,) = free_ports(1)
     address = f"http://127.0.0.1:{port}/items"
     command = [sys.executable, "-m", "uvicorn", "shop:app", "--workers", str(WORKERS), "--port", str(port)]

@@ -71,7 +71,7 @@ async def _hosted(machine: Machine) -> bool:
     return (await machine.run("crdtmesh actors list")).count("home/shopping") == 1
 
 
-async def test_two_machines_run_as_they_stand_there(machines: list[Machine]) -> None:
+async def test_two_machine_example_runs_as_written(machines: list[Machine]) -> None:
     here, there = machines
     (invoke,) = _commands("invoke")
     (get,) = _commands("state")

@@ -76,7 +76,7 @@ async def test_commands_print_what_the_page_says(machine: Machine) -> None:
         assert agree(expected, printed), (line, expected, printed)
 
 
-async def test_who_says_nothing_is_not_online(machine: Machine) -> None:
+async def test_silent_user_is_not_shown_as_online(machine: Machine) -> None:
     async with running(machine, "python online.py bob") as bob:
         async with running(machine, "python online.py ada"):
             assert "ada bob" == await says(bob, "ada bob")
@@ -90,7 +90,7 @@ async def test_a_nightly_job_runs_on_one_machine(machine: Machine) -> None:
     assert ["1\n", ""] == [await machine.run(command.replace("./nightly", job)) for _ in range(2)]
 
 
-async def test_an_order_that_is_not_paid_gives_back(machine: Machine) -> None:
+async def test_unpaid_order_is_compensated(machine: Machine) -> None:
     deliver = """crdtmesh invoke --parent stock orders/tea book '{"number": "delivery", "count": 5}'"""
     await machine.run(deliver)
     order = json.dumps({"item": "tea", "count": 2, "card": "none"})

@@ -63,7 +63,7 @@ def listener(mesh: Client, kind: str) -> str:
     return next(found)
 
 
-def test_a_caller_tells_the_reason_from_a_bug(mesh: Client, capfd: pytest.CaptureFixture[str]) -> None:
+def test_caller_can_distinguish_a_refusal_from_a_bug(mesh: Client, capfd: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(Refused, match="only 3 left, désolé") as refused:
         mesh.invoke("depot", "Stock", "Take", Int32Value(value=5))
     error = refused.value
@@ -73,13 +73,13 @@ def test_a_caller_tells_the_reason_from_a_bug(mesh: Client, capfd: pytest.Captur
     assert "Traceback" not in capfd.readouterr().err
 
 
-def test_values_that_json_does_not_have_are_named(mesh: Client) -> None:
+def test_values_without_a_json_form_are_named_in_the_error(mesh: Client) -> None:
     with pytest.raises(HandlerError, match="why: expected a JSON value") as failed:
         mesh.invoke("depot", "Stock", "explain")
     assert not isinstance(failed.value, Refused)
 
 
-def test_what_a_counter_can_not_spend_is_refused(mesh: Client) -> None:
+def test_overspending_a_counter_is_refused(mesh: Client) -> None:
     for lower in (
         lambda: mesh.actor(Till, "till").take(5),
         lambda: mesh.counter("depot", "t", kind="BoundedCounter").decrement(5),
@@ -93,7 +93,7 @@ def test_what_a_counter_can_not_spend_is_refused(mesh: Client) -> None:
 @pytest.mark.parametrize(
     ("path", "number"), [("/mesh/v1/actors/depot/Stock/Take", None), ("/take", 9), ("/depot.Stock/Take", None)]
 )
-def test_json_has_reason_and_values(mesh: Client, path: str, number: int | None) -> None:
+def test_json_error_has_the_reason_and_values(mesh: Client, path: str, number: int | None) -> None:
     connection = HTTPConnection(listener(mesh, "http"), timeout=20)
     try:
         connection.request("POST", path, "5", {"Content-Type": "application/json"})

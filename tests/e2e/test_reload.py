@@ -53,7 +53,7 @@ async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
     assert 0 == process.returncode
 
 
-async def test_a_changed_file_is_served_without_a_failed_call_and_a_broken_one_never(machine: Machine) -> None:
+async def test_changed_file_is_reloaded_without_failed_calls_and_a_broken_file_is_not(machine: Machine) -> None:
     words = machine.folder / "words.py"
     async with Client(f"127.0.0.1:{machine.environment['CRDTMESH_GRPC_PORT']}") as client:
         calls = 0
@@ -96,7 +96,7 @@ async def test_running_job_finishes_with_the_old_code_while_calls_reach_the_new_
         assert ["one", "two"] == [await old.result(timeout=30), await new.result(timeout=30)]
 
 
-async def test_an_actor_that_becomes_something_else_takes_the_place_of_the_old_one(machine: Machine) -> None:
+async def test_redefined_actor_replaces_the_old_definition(machine: Machine) -> None:
     changed = HOME.replace("state=PNCounter", "state=ORSet").replace("increment()", 'add("x")')
     (machine.folder / "home.py").write_text(changed)
     async with Client(f"127.0.0.1:{machine.environment['CRDTMESH_GRPC_PORT']}") as client:

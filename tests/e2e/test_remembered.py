@@ -10,7 +10,7 @@ from tests.e2e.conftest import Nodes, linked, start_trio
 from tests.e2e.watch import peers_file, remembers
 
 
-async def test_node_is_back_before_its_peers_look_for_it_though_its_join_list_is_dead(nodes: Nodes) -> None:
+async def test_node_with_a_dead_join_list_rejoins_through_remembered_peers(nodes: Nodes) -> None:
     trio = await start_trio(nodes)
     assert await eventually(lambda: remembers(trio.c, 2))
     await asyncio.gather(trio.a.kill(), trio.c.kill())
@@ -21,7 +21,7 @@ async def test_node_is_back_before_its_peers_look_for_it_though_its_join_list_is
     assert time.monotonic() - began_s < 15
 
 
-async def test_who_leaves_forgets_its_peers(nodes: Nodes) -> None:
+async def test_leaving_node_forgets_its_peers(nodes: Nodes) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))

@@ -17,7 +17,7 @@ DEPLOY = Path(__file__).parents[2] / "deploy"
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
-async def test_systemd_is_told_of_start_life_and_end(tmp_path: Path, is_abstract: bool) -> None:
+async def test_systemd_is_notified_of_start_liveness_and_stop(tmp_path: Path, is_abstract: bool) -> None:
     path = f"@crdtmesh-{os.getpid()}" if is_abstract else str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as manager:
         manager.bind(path.replace("@", "\0"))

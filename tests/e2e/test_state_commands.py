@@ -47,7 +47,7 @@ async def test_a_deleted_key_is_gone_everywhere_and_free_again(nodes: Nodes) -> 
     assert "invalid_operation" == refused.error()["code"]
 
 
-async def test_stock_of_a_node_is_spent_after_its_restart_whichever_way_it_ended(nodes: Nodes) -> None:
+async def test_node_can_spend_its_rights_after_any_kind_of_restart(nodes: Nodes) -> None:
     a = await nodes.start("a")
     await crdtmesh("state", "update", "test/stock", "increment", "5", "--type", "BoundedCounter", endpoint=a.grpc)
     for end in (a.kill, a.stop):
@@ -58,7 +58,7 @@ async def test_stock_of_a_node_is_spent_after_its_restart_whichever_way_it_ended
     assert 1 == spent.json()["value"]["value"]
 
 
-async def test_stock_of_a_node_that_is_gone_is_spent_after_the_command_that_the_error_names(nodes: Nodes) -> None:
+async def test_rights_of_a_dead_node_can_be_spent_after_the_suggested_command(nodes: Nodes) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     await crdtmesh("state", "update", "test/stock", "increment", "5", "--type", "BoundedCounter", endpoint=a.grpc)
@@ -80,7 +80,7 @@ async def test_stock_of_a_node_that_is_gone_is_spent_after_the_command_that_the_
     assert 3 == spent.json()["value"]["value"]
 
 
-async def test_what_is_missing_is_said_together_with_what_to_write(nodes: Nodes) -> None:
+async def test_missing_argument_is_reported_with_an_example(nodes: Nodes) -> None:
     a = await nodes.start("a")
     untyped = await crdtmesh("state", "update", "test/visitors", "increment", endpoint=a.grpc)
     listed = await crdtmesh("state", "list", "test", endpoint=a.grpc)
@@ -109,7 +109,7 @@ async def test_a_batch_updates_several_entries_at_once_or_none(nodes: Nodes) -> 
         assert ["{o7}/lines", "{o7}/total"] == [entry["key"] for entry in listed["entries"]]
 
 
-async def test_a_list_that_is_cut_says_so(nodes: Nodes) -> None:
+async def test_truncated_list_says_so(nodes: Nodes) -> None:
     a = await nodes.start("a")
     async with Client(a.grpc) as client:
         for key in "abc":
@@ -121,7 +121,7 @@ async def test_a_list_that_is_cut_says_so(nodes: Nodes) -> None:
         assert is_cut == ("there are more: see --limit" in (await crdtmesh(*asked, endpoint=a.grpc)).err)
 
 
-async def test_states_of_instances_are_named_by_name_and_template_wherever_people_read(nodes: Nodes) -> None:
+async def test_instance_states_are_shown_by_name_and_template(nodes: Nodes) -> None:
     a = await nodes.start("a")
     of_carts = ("--parent", "cart", "--system", "test")
     both = [["{o7}/lines", "ORSet", "add", "milk"], ["{o7}/total", "PNCounter", "increment", 5]]
@@ -139,7 +139,7 @@ async def test_states_of_instances_are_named_by_name_and_template_wherever_peopl
     assert "no state under test/nobody (cart)" in missing.err
 
 
-async def test_answers_are_no_larger_than_any_client_takes(nodes: Nodes) -> None:
+async def test_responses_fit_the_size_limit_of_any_client(nodes: Nodes) -> None:
     a = await nodes.start("a")
     keys = [f"k{number:02}" for number in range(30)]
     async with Client(a.grpc) as client:
@@ -165,7 +165,7 @@ async def test_answers_are_no_larger_than_any_client_takes(nodes: Nodes) -> None
     assert keys == found
 
 
-async def test_the_mesh_s_own_entries_can_be_read_and_not_changed(nodes: Nodes) -> None:
+async def test_internal_mesh_entries_are_read_only(nodes: Nodes) -> None:
     a = await nodes.start("a")
     async with Client(a.grpc) as client:
         await client.state.update("test", "k", "ORSet", Operation("add", ("milk",)))
@@ -217,7 +217,7 @@ async def test_values_need_no_quotes_and_are_read_in_order(nodes: Nodes) -> None
     assert "5\n" == stock.out
 
 
-async def test_an_empty_system_names_those_that_have_entries(nodes: Nodes) -> None:
+async def test_empty_system_suggests_systems_that_have_entries(nodes: Nodes) -> None:
     a = await nodes.start("a")
     await crdtmesh("state", "update", "home/visits", "increment", "--type", "PNCounter", endpoint=a.grpc)
 

@@ -22,7 +22,7 @@ from tests.e2e.watch import member_states, value
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-async def test_a_signal_lets_calls_in_flight_end_tells_the_others_and_exits_0(nodes: Nodes, number: int) -> None:
+async def test_signal_finishes_calls_in_flight_notifies_peers_and_exits_0(nodes: Nodes, number: int) -> None:
     a = await nodes.start("a", actors=True)
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))
@@ -82,7 +82,7 @@ async def test_a_signal_ends_a_node_whose_actors_are_never_imported(tmp_path: Pa
     assert 0 == await ended(node)
 
 
-async def test_what_a_client_got_before_the_actors_were_imported_outlives_a_kill(tmp_path: Path) -> None:
+async def test_rights_spent_before_the_actors_were_imported_survive_a_kill(tmp_path: Path) -> None:
     killed, host = await stuck(tmp_path)
     async with Client(f"unix:{tmp_path}/a/run/node.sock", timeout=30) as client:
         with pytest.raises(LimitReached, match="the node is starting"):
@@ -153,7 +153,7 @@ async def test_signals_until_the_very_end_do_not_change_the_exit_code(tmp_path: 
     await hurried
 
 
-async def test_leave_tells_the_others_stops_the_node_and_exits_0(nodes: Nodes) -> None:
+async def test_leave_notifies_peers_stops_the_node_and_exits_0(nodes: Nodes) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))
@@ -166,7 +166,7 @@ async def test_leave_tells_the_others_stops_the_node_and_exits_0(nodes: Nodes) -
     assert 1 == (await crdtmesh("status", "--timeout", "1", endpoint=b.grpc)).code
 
 
-async def test_a_node_that_left_is_welcome_again(nodes: Nodes) -> None:
+async def test_node_that_left_can_rejoin(nodes: Nodes) -> None:
     a = await nodes.start("a")
     b = await nodes.start("b", join=a)
     assert await eventually(lambda: linked([a, b]))
@@ -179,7 +179,7 @@ async def test_a_node_that_left_is_welcome_again(nodes: Nodes) -> None:
     assert await eventually(back)
 
 
-async def test_a_call_that_outlasts_the_drain_is_cut_and_unknown(nodes: Nodes) -> None:
+async def test_call_that_outlasts_the_drain_has_an_unknown_outcome(nodes: Nodes) -> None:
     node = await nodes.start("a", "--drain-timeout-s", "0.3", actors=True)
     assert await eventually(lambda: hosted([node]))
 

@@ -48,7 +48,7 @@ async def test_a_truncated_gossip_stream_is_closed(trio: Trio) -> None:
     await _pour(trio.b.gossip, header, ends=True)
 
 
-async def test_datagrams_that_are_no_messages_are_counted(trio: Trio) -> None:
+async def test_invalid_datagrams_are_counted(trio: Trio) -> None:
     before = await _count(trio.b, "gossip.rejected.")
     rng = random.Random(SEED)
     host, port = _address(trio.b.gossip)
@@ -74,7 +74,7 @@ async def test_datagrams_that_are_no_messages_are_counted(trio: Trio) -> None:
     ],
     ids=["random", "oversized", "truncated", "empty"],
 )
-async def test_bytes_that_are_no_frames_close_the_link_and_are_counted(trio: Trio, data: bytes, ends: bool) -> None:
+async def test_invalid_frames_close_the_link_and_are_counted(trio: Trio, data: bytes, ends: bool) -> None:
     before = await _count(trio.b, "link.closed.")
 
     await _pour(trio.b.links, data, ends=ends)
@@ -85,12 +85,12 @@ async def test_bytes_that_are_no_frames_close_the_link_and_are_counted(trio: Tri
     assert await eventually(counted)
 
 
-async def test_bytes_that_are_no_http_close_the_grpc_connection(trio: Trio) -> None:
+async def test_invalid_http_closes_the_grpc_connection(trio: Trio) -> None:
     for size in (10, 1_000, 100_000):
         await _pour(trio.b.grpc, random.Random(SEED).randbytes(size))
 
 
-async def test_bytes_that_are_no_http_are_counted_and_leave_no_traceback(trio: Trio) -> None:
+async def test_invalid_http_is_counted_without_a_traceback(trio: Trio) -> None:
     before = await _count(trio.b, "client.rejected.malformed_message")
 
     await _pour(trio.b.http, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(9))
@@ -100,7 +100,7 @@ async def test_bytes_that_are_no_http_are_counted_and_leave_no_traceback(trio: T
     assert "Traceback" not in trio.b.log_path.read_text(encoding="utf-8")
 
 
-async def test_a_call_that_is_no_message_is_the_callers_mistake_and_counted(trio: Trio) -> None:
+async def test_unparsable_call_is_a_client_error_and_is_counted(trio: Trio) -> None:
     before = await _count(trio.b, "client.rejected.")
 
     async with grpc.aio.insecure_channel(trio.b.grpc) as channel:
@@ -115,7 +115,7 @@ async def test_a_call_that_is_no_message_is_the_callers_mistake_and_counted(trio
 
 
 @pytest.mark.parametrize("method", STREAMS)
-async def test_a_batch_that_is_no_message_ends_its_stream_and_is_counted(trio: Trio, method: str) -> None:
+async def test_unparsable_batch_ends_its_stream_and_is_counted(trio: Trio, method: str) -> None:
     before = await _count(trio.b, "client.rejected.malformed_batch")
 
     async with grpc.aio.insecure_channel(trio.b.grpc) as channel:
@@ -150,7 +150,7 @@ async def test_random_bytes_on_the_http_port_close_the_connection(trio: Trio, si
     await _pour(trio.b.http, b"\xff" + random.Random(SEED).randbytes(size), ends=True)
 
 
-async def test_http_bodies_that_are_no_messages_are_refused_and_counted(trio: Trio) -> None:
+async def test_unparsable_http_bodies_are_refused_and_counted(trio: Trio) -> None:
     before = await _count(trio.b, "client.rejected.malformed_message")
     draw = random.Random(SEED)
     paths = ("/api/v1/system", "/api/v1/system/s/actors/spawn", "/api/v1/system/s/actors/a/invoke")

@@ -111,13 +111,13 @@ async def test_a_trace_goes_from_the_client_through_node_and_peer_to_the_handler
     assert ["a", "b", "tests.e2e.actors"] == chain(spans[bytes.fromhex(trace)], bytes.fromhex("b7ad6b7169203331"))
 
 
-async def test_a_node_beside_a_program_sends_its_spans_too(collector: Collector, tmp_path: Path) -> None:
+async def test_embedded_node_exports_its_spans_too(collector: Collector, tmp_path: Path) -> None:
     assert 0 == (await python("-c", EMBEDDING, str(tmp_path / "home"))).code
     assert await eventually(lambda: asyncio.sleep(0, [4] == [*map(len, collector.spans.values())]))
     assert ["client", "home", "home", "client"] == chain(collector.spans.popitem()[1])
 
 
-async def test_the_variables_of_opentelemetry_count(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_opentelemetry_variables_are_honoured(monkeypatch: pytest.MonkeyPatch) -> None:
     received: list[dict[str, str]] = []
 
     async def export(request: bytes, _: object) -> bytes:

@@ -78,7 +78,7 @@ async def test_orders_of_a_site_reach_the_shared_mesh_once_each(sites: Sites) ->
         assert await eventually(all_are_there, timeout_s=40)
 
 
-async def test_members_say_which_mesh_they_are_of(sites: Sites) -> None:
+async def test_members_report_which_mesh_they_belong_to(sites: Sites) -> None:
     for node, cluster in ((sites.hall, "hall"), (sites.shared, "company")):
         shown = await crdtmesh("members", endpoint=node.grpc)
         assert {"CLUSTER", cluster} == {line.split()[-1] for line in shown.out.splitlines()}

@@ -34,7 +34,7 @@ async def test_a_taken_port_is_named_with_its_setting(nodes: Nodes, option: str,
     assert setting in str(refused.value)
 
 
-async def test_output_that_cannot_be_written_is_told_in_one_line() -> None:
+async def test_output_error_is_reported_in_one_line() -> None:
     command = f"{sys.executable} -m crdtmesh.cli --help > /dev/full"
     process = await asyncio.create_subprocess_shell(command, stderr=asyncio.subprocess.PIPE)
 
@@ -45,7 +45,7 @@ async def test_output_that_cannot_be_written_is_told_in_one_line() -> None:
 
 
 @pytest.mark.parametrize("is_full", [False, True])
-async def test_a_node_goes_on_when_its_output_leads_nowhere(tmp_path: Path, is_full: bool) -> None:
+async def test_node_keeps_running_if_its_output_is_unwritable(tmp_path: Path, is_full: bool) -> None:
     """Either the pipe has no reader, or the disk of the log file is full."""
     if is_full:
         writer = os.open("/dev/full", os.O_WRONLY)
@@ -103,7 +103,7 @@ async def test_a_directory_of_a_newer_format_is_refused_untouched(nodes: Nodes) 
     assert before == _contents(nodes.folder / "a")
 
 
-async def test_insecure_is_said_at_each_start(tmp_path: Path) -> None:
+async def test_insecure_mode_is_logged_at_each_start(tmp_path: Path) -> None:
     node = LocalNode(
         "a", tmp_path, cluster="test-insecure", arguments=("--bind", "0.0.0.0", "--insecure", "--discovery", "none")
     )
@@ -117,7 +117,7 @@ async def test_insecure_is_said_at_each_start(tmp_path: Path) -> None:
     assert "--insecure" in node.log_path.read_text()
 
 
-async def test_a_second_node_is_told_of_an_address_whose_ports_are_free(tmp_path: Path) -> None:
+async def test_second_node_is_offered_an_address_with_free_ports(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         ran = await crdtmesh("up", "--data-dir", str(tmp_path / "second"), "--link-port", port)
@@ -127,7 +127,7 @@ async def test_a_second_node_is_told_of_an_address_whose_ports_are_free(tmp_path
     assert "--bind 127.0.0.2" in ran.err
 
 
-async def test_a_taken_grpc_port_is_told_without_the_log_of_grpc(tmp_path: Path) -> None:
+async def test_grpc_port_in_use_is_reported_without_grpc_logs(tmp_path: Path) -> None:
     free = [argument for name in ("gossip", "link", "http") for argument in (f"--{name}-port", "0")]
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
@@ -196,7 +196,7 @@ async def test_a_node_that_is_ready_has_its_actors(nodes: Nodes) -> None:
         assert "room" in {actor.name for actor in await client.actors("test")}
 
 
-async def test_what_actors_print_comes_behind_the_line_that_a_script_waits_for(
+async def test_actor_output_follows_the_ready_line(
     nodes: Nodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "printing_actors.py").write_text(
@@ -227,7 +227,7 @@ async def test_what_actors_print_comes_behind_the_line_that_a_script_waits_for(
     assert f"{number}\n".encode() == await asyncio.wait_for(output.readline(), 10)
 
 
-async def test_a_node_that_still_imports_its_actors_is_asked_how_it_is(
+async def test_status_works_while_a_node_imports_its_actors(
     nodes: Nodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     loaded = tmp_path / "loaded"
@@ -248,7 +248,7 @@ async def test_a_node_that_still_imports_its_actors_is_asked_how_it_is(
     await starting
 
 
-async def test_a_module_with_an_error_is_told_with_its_line_and_never_makes_a_member(
+async def test_broken_module_is_reported_with_its_line_and_the_node_never_joins(
     nodes: Nodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "wrong_actors.py").write_text("from crdtmesh.sdk import System\nsystem = Sytem('s')\n")

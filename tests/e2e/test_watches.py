@@ -82,7 +82,7 @@ async def test_rewriting_a_linearizable_register_is_no_change(nodes: Nodes) -> N
     assert ("anna", "carl") == (changed.old_value, changed.value)
 
 
-async def test_a_watch_goes_on_by_itself_when_its_node_restarts_and_says_that_it_begins_again(nodes: Nodes) -> None:
+async def test_watch_resumes_with_a_new_snapshot_after_a_node_restart(nodes: Nodes) -> None:
     a = await nodes.start("a")
     async with Client(a.grpc, timeout=20) as client, contextlib.aclosing(client.watch("test", "stock")) as events:
         await following(events, "snapshot", "absent", "complete")
@@ -95,7 +95,7 @@ async def test_a_watch_goes_on_by_itself_when_its_node_restarts_and_says_that_it
         assert (None, 5) == (changed.old_value, changed.value)
 
 
-async def test_all_that_a_client_follows_goes_on_when_its_node_is_restarted_in_good_order(nodes: Nodes) -> None:
+async def test_all_client_streams_resume_after_a_graceful_node_restart(nodes: Nodes) -> None:
     a = await nodes.start("a", actors=True)
     async with Client(a.grpc, timeout=30) as client, contextlib.AsyncExitStack() as readers:
         events = await readers.enter_async_context(contextlib.aclosing(client.watch("test", "room")))

@@ -149,7 +149,7 @@ async def people(socket: ClientWebSocketResponse) -> list[str]:
 
 
 @npm.needs_node
-async def test_text_of_an_editor_that_was_made_twice_is_saved(
+async def test_text_of_an_editor_that_was_created_twice_is_saved(
     pair: tuple[LocalNode, LocalNode], editors: Editors
 ) -> None:
     a, b = pair
@@ -162,7 +162,7 @@ async def test_text_of_an_editor_that_was_made_twice_is_saved(
 
 
 @npm.needs_node
-async def test_ticket_says_who_reads_and_who_writes(pair: tuple[LocalNode, LocalNode], editors: Editors) -> None:
+async def test_ticket_controls_read_and_write_access(pair: tuple[LocalNode, LocalNode], editors: Editors) -> None:
     a, b = pair
     async with Client(a.grpc) as client:
         writes = await client.ticket("notes/42", write=True)
@@ -196,7 +196,7 @@ PROXY = {"X-Forwarded-For": "192.0.2.7"}
         ("/mesh/y/_mesh/a", {}, "the ticket is not for"),
     ],
 )
-async def test_who_may_not_enter_is_told_so(
+async def test_unauthorized_editor_gets_an_error(
     pair: tuple[LocalNode, LocalNode], path: str, headers: dict[str, str], reason: str
 ) -> None:
     async with raw(pair[0], path, headers) as socket:
@@ -204,7 +204,7 @@ async def test_who_may_not_enter_is_told_so(
         assert (b"\x02\x00", True) == (told[:2], reason in told[3:].decode().lower()), told
 
 
-async def test_who_asks_for_no_websocket_is_told_what_is_served(pair: tuple[LocalNode, LocalNode]) -> None:
+async def test_plain_http_request_gets_a_description_of_the_endpoint(pair: tuple[LocalNode, LocalNode]) -> None:
     async with ClientSession(f"http://{pair[0].http}") as session:
         for path in ("/mesh/y/notes/a", "/mesh/hocuspocus"):
             async with session.get(path) as answer:
@@ -238,7 +238,7 @@ def named(count: int) -> bytes:
         (messages.change(named(100_000)), 4403),
     ],
 )
-async def test_what_no_provider_sends_ends_its_connection_only(
+async def test_invalid_message_closes_only_its_own_connection(
     pair: tuple[LocalNode, LocalNode], sent: bytes, code: int
 ) -> None:
     letter = bytes.fromhex("0101050004010161016100")  # client 5 has written "a" into the text "a"
@@ -274,7 +274,7 @@ async def test_picture_that_is_too_large_is_refused_and_the_document_stays(
 
 
 @npm.needs_node
-async def test_large_pictures_come_to_editors_of_both_wires_at_the_other_node(
+async def test_large_pictures_reach_editors_of_both_protocols_at_the_other_node(
     pair: tuple[LocalNode, LocalNode], editors: Editors
 ) -> None:
     a, b = pair
@@ -287,7 +287,7 @@ async def test_large_pictures_come_to_editors_of_both_wires_at_the_other_node(
     await editors.seen("bob", unsaved=0)
 
 
-async def test_change_that_leans_on_a_missing_one_waits_for_it(pair: tuple[LocalNode, LocalNode]) -> None:
+async def test_change_waits_for_its_missing_predecessor(pair: tuple[LocalNode, LocalNode]) -> None:
     doc: Doc[Any] = Doc({"a": Text("a")})
     first, before = doc.get_update(), doc.get_state()
     doc["a"] += "b"
@@ -332,7 +332,7 @@ async def test_connection_can_not_remove_the_presence_of_another(pair: tuple[Loc
 
 
 @npm.needs_node
-async def test_program_in_python_writes_with_them(pair: tuple[LocalNode, LocalNode], editors: Editors) -> None:
+async def test_python_program_edits_the_same_document(pair: tuple[LocalNode, LocalNode], editors: Editors) -> None:
     from examples.editor.calculator import calculate
 
     a, b = pair
@@ -347,7 +347,9 @@ async def test_program_in_python_writes_with_them(pair: tuple[LocalNode, LocalNo
 
 
 @npm.needs_node
-async def test_windows_of_one_browser_come_to_rest(pair: tuple[LocalNode, LocalNode], editors: Editors) -> None:
+async def test_presence_of_two_windows_of_one_browser_settles(
+    pair: tuple[LocalNode, LocalNode], editors: Editors
+) -> None:
     for editor in ("left", "right"):
         await editors.open(editor, pair[0].http, "notes/windows", "y-websocket in a window")
         await editors.ask(editor, "show", editor)

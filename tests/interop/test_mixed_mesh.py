@@ -21,7 +21,7 @@ from tests.interop.released import LATEST, unpack
 NAMES = "abc"
 
 
-async def test_an_upgrade_node_by_node_keeps_every_promise_of_the_release(tmp_path: Path) -> None:
+async def test_rolling_upgrade_keeps_all_guarantees_of_the_release(tmp_path: Path) -> None:
     variables = unpack(tmp_path / "release")
     where = [sys.executable, "-c", "import crdtmesh; print(crdtmesh.__file__)"]
     found = await asyncio.to_thread(subprocess.check_output, where, env={**os.environ, **variables}, text=True)
@@ -79,7 +79,7 @@ async def test_a_node_of_the_first_release_keeps_a_type_that_it_does_not_know(tm
         await asyncio.gather(*(each.kill() for each in (released, writer, reader)))
 
 
-async def test_what_the_latest_release_has_agreed_on_outlives_nodes_that_were_alone_or_are_new(tmp_path: Path) -> None:
+async def test_registers_of_the_latest_release_survive_lone_and_new_nodes(tmp_path: Path) -> None:
     older = LocalNode(
         "a",
         tmp_path,

@@ -228,7 +228,7 @@ def test_every_agent_shows_our_node_alive_with_its_tags(seen: Seen) -> None:
     assert [{"role": "python", "zone": "a"}] * 2 == seen.facts["tags"]
 
 
-def test_nobody_ever_doubts_our_node(seen: Seen) -> None:
+def test_our_node_is_never_suspected(seen: Seen) -> None:
     assert [[]] * 3 == seen.facts["suspicions"]
     assert 0 == seen.facts["refutations"]
 
@@ -253,7 +253,7 @@ def test_keys_are_listed_and_changed_with_our_node_in_the_cluster(stories: dict[
     assert KEY not in results[4][1]
 
 
-def test_agents_and_our_node_estimate_the_same_kind_of_time(seen: Seen) -> None:
+def test_agents_and_our_node_estimate_similar_round_trip_times(seen: Seen) -> None:
     code, text = seen.facts["rtt"]
     estimate = re.search(r"rtt: ([\d.]+) ms", text)
 
@@ -263,7 +263,7 @@ def test_agents_and_our_node_estimate_the_same_kind_of_time(seen: Seen) -> None:
     assert 0 < seen.facts["rtt_s"] < 0.1
 
 
-def test_a_later_agent_is_learned_of(seen: Seen) -> None:
+def test_agent_that_joins_later_is_discovered(seen: Seen) -> None:
     assert seen.facts["latecomer"]
 
 
@@ -288,7 +288,7 @@ def test_a_node_of_the_mesh_shares_a_cluster_of_sealed_agents(stories: dict[str,
     assert [True] * 2 == stories["sealed"].facts["sealed mesh"] == stories["sealed"].facts["sealed mesh left"]
 
 
-def test_a_node_that_stood_still_for_4_seconds_refutes_the_suspicion(stories: dict[str, Seen]) -> None:
+def test_node_paused_for_4_seconds_refutes_the_suspicion(stories: dict[str, Seen]) -> None:
     plain = stories["plain"]
 
     assert ["alive"] * 3 == plain.facts["mesh after a stop"]
@@ -297,7 +297,7 @@ def test_a_node_that_stood_still_for_4_seconds_refutes_the_suspicion(stories: di
     assert plain.times(gossip.MemberChange.REFUTED, "mesh")
 
 
-def test_who_leaves_is_left_on_every_agent(stories: dict[str, Seen]) -> None:
+def test_leaving_node_is_marked_as_left_on_every_agent(stories: dict[str, Seen]) -> None:
     assert [True] * 3 == stories["plain"].facts["left"] == stories["plain"].facts["mesh left"]
     assert [True] * 2 == stories["sealed"].facts["left"]
     assert all(story.facts["complete"] for story in stories.values())

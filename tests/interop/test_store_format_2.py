@@ -53,7 +53,7 @@ def test_every_value_that_the_first_release_stored_is_read(tmp_path: Path) -> No
     assert ("a",) == next(replica.entries("_mesh", "voters/")).value()
 
 
-def test_what_the_first_release_stored_goes_on_in_a_mesh(tmp_path: Path) -> None:
+def test_data_of_the_first_release_replicates_in_a_mesh(tmp_path: Path) -> None:
     mesh = Mesh("abc")
     for name in "ab":
         mesh[name].replica = opened(tmp_path / name, mesh)

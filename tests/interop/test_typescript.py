@@ -34,7 +34,7 @@ export async function use(home: HomeAffairs): Promise<void> {
 """
 
 
-def test_the_compiler_knows_what_an_action_takes_and_gives(tmp_path: Path) -> None:
+def test_compiler_checks_the_arguments_and_results_of_actions(tmp_path: Path) -> None:
     (tmp_path / "home.ts").write_text(declarations(system), encoding="utf-8")
     (tmp_path / "use.ts").write_text(USE, encoding="utf-8")
 

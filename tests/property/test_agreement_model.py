@@ -6,7 +6,7 @@ from tests.property.agreement_model import RULES, SCENARIOS, SHOWN_BY, search
 
 
 @pytest.mark.parametrize("rule", sorted(RULES.keys() - {"fate"}))
-def test_without_a_rule_a_history_goes_wrong(rule: str) -> None:
+def test_invariant_is_violated_without_each_rule(rule: str) -> None:
     _, history = search(SCENARIOS[SHOWN_BY[rule]], rule)
     assert history
 

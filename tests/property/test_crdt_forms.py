@@ -111,7 +111,7 @@ def test_infinities_and_bytes_are_texts_in_json(name: str) -> None:
     assert expected == _strictly(json_text(state.value))
 
 
-def test_nan_and_what_is_not_plain_have_no_json_form() -> None:
+def test_nan_and_non_plain_values_have_no_json_form() -> None:
     for value in (math.nan, (math.nan,), {1}, object()):
         with pytest.raises(InvalidValue):
             json_text(value)

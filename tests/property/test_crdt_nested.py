@@ -62,7 +62,7 @@ def test_replicas_read_what_the_history_says_two_maps_deep(name: str, data: st.D
 
 @pytest.mark.parametrize("name", NOT_NESTED)
 @pytest.mark.parametrize("outer", MAPS)
-def test_type_that_no_removal_may_reset_is_refused_by_every_map(name: str, outer: str) -> None:
+def test_type_without_a_reset_is_refused_by_every_map(name: str, outer: str) -> None:
     state = State(registry.get(outer), ReplicaTable(), replica_id=REPLICA_IDS[0])
     operation, argument = FIRST_OPERATIONS[name]
     with pytest.raises(InvalidOperation, match="keep it as a state of its own"):

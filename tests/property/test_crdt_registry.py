@@ -64,11 +64,11 @@ REQUIREMENTS: dict[str, Callable[[str], bool]] = {
 
 
 @pytest.mark.parametrize("name", registry.names())
-def test_type_lacks_nothing(name: str) -> None:
+def test_every_type_has_all_required_parts(name: str) -> None:
     assert [] == [requirement for requirement, holds in REQUIREMENTS.items() if not holds(name)]
 
 
-def test_type_that_is_merely_registered_lacks_everything(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bare_registered_type_is_reported_as_incomplete(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(registry._LOADED, "Bare", Product("Bare", count=PN_COUNTER))
     assert list(REQUIREMENTS) == [requirement for requirement, holds in REQUIREMENTS.items() if not holds("Bare")]
 

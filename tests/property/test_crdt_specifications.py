@@ -188,7 +188,7 @@ def test_first_operation_has_the_effect_that_its_specification_says(name: str) -
 
 @pytest.mark.parametrize("name", ["JsonDocument"])
 @pytest.mark.parametrize("seed", range(12))
-def test_long_histories_read_what_the_history_says(name: str, seed: int) -> None:
+def test_long_histories_match_their_specification(name: str, seed: int) -> None:
     """The histories above are short. Long histories with a shared list reach more cases."""
     rng = random.Random(seed)
     recorder = Recorder(registry.get(name))

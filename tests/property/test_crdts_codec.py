@@ -306,12 +306,12 @@ SEALED_B = _message(FORMAT, B, -1, 0, 0)
         pytest.param("BoundedCounter", (*ONE, 1, 0, 5, 0, 2_000, B, 1), id="more receivers than there may be"),
     ],
 )
-def test_form_that_no_writer_makes_is_refused(name: str, items: tuple[Any, ...]) -> None:
+def test_non_canonical_encoding_is_refused(name: str, items: tuple[Any, ...]) -> None:
     with pytest.raises(CodecError):
         deltas.decode_delta(registry.get(name), _message(*items), ReplicaTable())
 
 
-def test_the_forms_above_are_one_step_from_a_good_one() -> None:
+def test_non_canonical_samples_are_one_step_from_a_valid_encoding() -> None:
     for name, rest in (
         ("ORSet", (1, "x", 0)),
         ("PNCounter", (1, 0, 5, 0)),

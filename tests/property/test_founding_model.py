@@ -6,7 +6,7 @@ from tests.property.founding_model import RULES, SCENARIOS, SHOWN_BY, search
 
 
 @pytest.mark.parametrize("rule", sorted(RULES))
-def test_without_a_rule_something_that_callers_were_told_is_gone(rule: str) -> None:
+def test_acknowledged_write_is_lost_without_each_rule(rule: str) -> None:
     _, history = search(SCENARIOS[SHOWN_BY[rule]], rule)
     assert history
 

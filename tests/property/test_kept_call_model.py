@@ -6,7 +6,7 @@ from tests.property.kept_call_model import RULES, search
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_without_a_rule_a_history_goes_wrong(rule: str) -> None:
+def test_invariant_is_violated_without_each_rule(rule: str) -> None:
     assert search(rule)[1]
 
 

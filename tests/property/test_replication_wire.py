@@ -211,7 +211,7 @@ def test_damaged_chunk_of_a_shard_never_raises_and_what_is_taken_over_loads_agai
     assert after == {system: mesh["b"].replica.digest(system).hex() for system in after}
 
 
-def test_every_message_of_a_repair_and_a_push_is_damaged_above() -> None:
+def test_fuzz_samples_cover_every_repair_and_push_message() -> None:
     assert {kind.value for kind in Kind} == {payload[1] for payload in RECORDED}
 
 

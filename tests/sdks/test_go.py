@@ -20,7 +20,7 @@ def _toolchain() -> None:
     require("go")
 
 
-def test_formatter_vet_and_unit_tests_have_nothing_to_say() -> None:
+def test_formatter_vet_and_unit_tests_pass() -> None:
     assert "" == run("gofmt", "-l", ".", folder=GO)
     run("go", "vet", "./...", folder=GO)
     run("go", "test", "-vet=off", "./...", folder=GO)

@@ -22,7 +22,7 @@ from tests.sdks.programs import TYPESCRIPT, build_go, copy_typescript
 from tests.sdks.toolchains import ROOT, require, run, save_programs, stale
 
 
-def test_linter_and_unit_tests_have_nothing_to_say(typescript: Path) -> None:
+def test_linter_and_unit_tests_pass(typescript: Path) -> None:
     run("npm", "run", "lint", folder=TYPESCRIPT)
     run("npm", "test", folder=TYPESCRIPT)
 
@@ -55,7 +55,7 @@ async def test_a_node_of_the_first_release_is_named_as_older(typescript: Path, t
         await node.kill()
 
 
-async def test_clients_that_know_one_name_for_all_nodes_are_sent_on(typescript: Path, tmp_path: Path) -> None:
+async def test_clients_behind_one_service_name_are_redirected(typescript: Path, tmp_path: Path) -> None:
     """Like a Kubernetes Service. No call may fail because its node is shutting down."""
     require("go")
     nodes = Nodes(tmp_path)
@@ -163,7 +163,7 @@ func main() {
 """
 
 
-async def test_a_host_is_told_that_its_token_may_not_host(typescript: Path, go_module: Path, tmp_path: Path) -> None:
+async def test_host_gets_an_error_if_its_token_may_not_host(typescript: Path, go_module: Path, tmp_path: Path) -> None:
     guarded = Guarded(Nodes(tmp_path))
     (typescript / "host.js").write_text(HOST_IN_TYPESCRIPT)
     (go_module / "host.go").write_text(HOST_IN_GO)

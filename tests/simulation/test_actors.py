@@ -15,7 +15,7 @@ SECONDS = 20.0
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_promises_to_actors_are_kept(seed: int) -> None:
+def test_actor_guarantees_hold(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS, actors=True))
     assert [] == result.failures
     assert result.reports["actor.beats"] > 0
@@ -30,7 +30,7 @@ def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     assert 0 == result.reports["actor.made_twice"]
 
 
-def test_without_any_fault_each_tick_of_a_schedule_runs() -> None:
+def test_every_schedule_occurrence_runs_without_faults() -> None:
     """This also holds if another node was promised a higher ballot and never writes under it."""
     plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(asking=0.5))
     result = execute(plan)
@@ -47,5 +47,5 @@ def test_all_workloads_run_together_without_faults() -> None:
     assert [] == execute(plan).failures
 
 
-def test_call_that_the_voters_refuse_after_an_earlier_one_of_its_activation_is_answered_truly() -> None:
+def test_call_refused_after_an_earlier_call_of_its_activation_gets_the_true_outcome() -> None:
     assert [] == run_focused(3, mesh_is_split).failures

@@ -9,7 +9,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_without_any_fault_promises_to_callers_of_actors_are_kept(seed: int) -> None:
+def test_caller_guarantees_hold_without_faults(seed: int) -> None:
     promises = tuple(promise.name for promise in PROMISES if promise.clients is Clients.ACTORS)
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=10 * SECOND_NS, blackbox=BlackBoxPlan(promises=promises))
     assert plan.is_peaceful

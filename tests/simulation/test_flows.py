@@ -8,7 +8,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_without_any_fault_errands_end_and_clients_hear_them(seed: int) -> None:
+def test_workflows_finish_and_clients_receive_them_without_faults(seed: int) -> None:
     flows = FlowPlan(clients=3, think_ns_mean=100 * MILLISECOND_NS, rings=0.05)
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=10 * SECOND_NS, flows=flows)
     assert plan.is_peaceful

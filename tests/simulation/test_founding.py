@@ -8,7 +8,7 @@ from simulations.runs.seats import take
 from simulations.world.scheduler import SECOND_NS
 
 
-def test_a_first_machine_alone_agrees_on_a_value_two_seconds_after_its_start() -> None:
+def test_single_node_writes_a_register_two_seconds_after_its_start() -> None:
     with closing(Run(RunPlan(seed=1, nodes=1, faulty_ns=0))) as mesh:
         mesh.start()
         assert (True, "anna") == take(mesh, mesh.cluster.names[0], None, "anna")

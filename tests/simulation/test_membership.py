@@ -29,13 +29,13 @@ def output(*arguments: str) -> dict[str, Any]:
     return parsed
 
 
-def test_traffic_is_flat_and_at_most_two_messages_and_a_fifth() -> None:
+def test_traffic_per_member_is_constant_and_at_most_2_2_messages() -> None:
     figures = report(ScaleOptions(sizes=(8, 32, 128), periods=10, trials=0))
     assert figures["messages_per_member_period"]["max"] <= 2.2
     assert figures["spread"] <= 0.05
 
 
-def test_a_crash_is_found_as_fast_as_the_curves_say() -> None:
+def test_crash_detection_time_matches_the_predicted_curves() -> None:
     figures = report(ScaleOptions(sizes=(32,), periods=1, trials=12))["sizes"][0]
     times, expected = figures["times_s"], figures["analytic_s"]
     # The mean of twelve exponential times lies within a factor of two of the true one in 98 of 100 seeds.
@@ -74,7 +74,7 @@ def test_no_ratio_without_false_positives_to_compare_with() -> None:
     assert summary(LifeguardOptions(), [])["ratio"] is None
 
 
-def test_stopped_member_finds_what_waited() -> None:
+def test_paused_member_receives_its_queued_packets() -> None:
     world = World(1)
     nodes = world.settle(4)
     world.run(3)
@@ -88,7 +88,7 @@ def test_stopped_member_finds_what_waited() -> None:
     assert all(member.is_alive for node in nodes for member in node.swim.members())
 
 
-def test_doubts_ripen_in_a_member_that_blocks_at_its_next_send() -> None:
+def test_suspicions_expire_in_a_member_that_blocks_at_its_next_send() -> None:
     world = World(1)
     nodes = world.settle(4)
     world.run(3)
@@ -148,7 +148,7 @@ def test_flood_of_synthetic_members_stops_at_the_cap_and_the_real_ones_stay() ->
     assert figures["rss_growth_bytes"] < 32 * 1024 * 1024
 
 
-def test_both_nodes_of_one_name_hear_of_it_and_the_established_one_stays() -> None:
+def test_name_conflict_is_reported_to_both_nodes_and_the_established_one_stays() -> None:
     world = World(1)
     first, second, third = (world.add(name) for name in ("a", "b", "c"))
     for node in (second, third):

@@ -27,7 +27,7 @@ def test_planted_bug_is_caught(planted: Planted) -> None:
     print(f"{planted.plant.__name__}: caught after {count} seeds by {failure}")
 
 
-def test_only_the_loss_rule_sees_that_what_may_wait_was_never_written() -> None:
+def test_only_the_loss_check_detects_unwritten_deferred_updates() -> None:
     # All nodes lose the same data, so their bytes, values and events still agree.
     patch = Patch()
     forget_to_log_what_may_wait(patch)

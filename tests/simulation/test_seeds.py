@@ -17,7 +17,7 @@ SECONDS = 25.0
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_promises_are_kept(seed: int) -> None:
+def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
     result = simulate(seed, RunOptions(seconds=SECONDS))
     assert [] == result.failures
     assert result.converged_ns is not None
@@ -36,7 +36,7 @@ def test_large_mesh_keeps_its_promises() -> None:
     assert [] == simulate(1, RunOptions(seconds=10, nodes=12)).failures
 
 
-def test_what_is_done_in_threads_keeps_the_promises() -> None:
+def test_guarantees_hold_with_offloaded_work() -> None:
     """The size threshold is lowered, so that all work that can be offloaded is, including actor turns."""
     plan = plan_of(12, RunOptions(seconds=SECONDS))
     assert [] == execute(replace(plan, replication=replace(plan.replication, offload_bytes_min=40))).failures

@@ -17,7 +17,7 @@ def test_type_with_the_fewest_examples_goes_next_until_each_has_enough() -> None
     assert next_type(["ORSet"], done, 2_000) is None
 
 
-def test_run_goes_on_where_it_was_broken_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_run_resumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ran: list[tuple[str, int]] = []
 
     def run(name: str, seed: int, examples: int) -> Chunk | None:
@@ -48,7 +48,7 @@ def test_shares_of_three_machines_draw_by_different_seeds_and_make_up_the_whole(
 
 
 @pytest.mark.parametrize("part", ["0/3", "4/3", "3", "a/b", "/"])
-def test_share_that_is_none_is_refused(part: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_share_is_refused(part: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["--part", part, "--progress", str(tmp_path / "done")])
     assert "a share such as 2/3" in capsys.readouterr().err

@@ -26,7 +26,7 @@ ODD: Final[tuple[Any, ...]] = (
 
 
 @pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
-def test_no_input_of_the_corpus_comes_out_as_anything_but_a_declared_error(target: Target) -> None:
+def test_corpus_inputs_raise_only_declared_errors(target: Target) -> None:
     corpus = read_corpus(target.name)
     assert corpus, "make fuzz writes it"
 
@@ -35,7 +35,7 @@ def test_no_input_of_the_corpus_comes_out_as_anything_but_a_declared_error(targe
 
 
 @pytest.mark.parametrize("name", FRAMED)
-def test_no_item_of_another_type_comes_out_as_anything_but_a_declared_error(name: str) -> None:
+def test_items_of_another_type_raise_only_declared_errors(name: str) -> None:
     [target] = [target for target in TARGETS if name == target.name]
     head_size = FRAMED[name]
     tried = 0

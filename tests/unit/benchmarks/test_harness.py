@@ -35,7 +35,7 @@ def test_one_in_flight_stays_on_one_core() -> None:
     assert set(cpus_for(1)) <= set(cpus_for(64))
 
 
-def test_job_survives_the_way_to_the_client() -> None:
+def test_job_round_trips_to_the_client() -> None:
     job = Job(address="127.0.0.1:1", concurrency=64, seconds=0.5, case="echo", server_pids=(1, 2), cpus=(0,))
     assert job == Job.from_json(job.to_json())
 

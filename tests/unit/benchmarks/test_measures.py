@@ -35,7 +35,7 @@ def test_sample_refuses_a_rate_that_no_ratio_can_be_made_of(rate: float) -> None
         Sample(rate=rate)
 
 
-def test_sample_survives_the_way_from_client_to_harness() -> None:
+def test_sample_round_trips_to_the_harness() -> None:
     sample = Sample(rate=12.5, server_cpu=None, p50_ms=0.25, p99_ms=None)
     assert sample == Sample.from_json(sample.to_json())
 

@@ -61,7 +61,7 @@ def test_what_a_server_started_ends_with_it(tmp_path: Path) -> None:
         assert psutil.STATUS_ZOMBIE == child.status()
 
 
-def test_a_server_that_ends_early_is_reported_with_its_last_words(tmp_path: Path) -> None:
+def test_server_that_exits_early_is_reported_with_its_last_output(tmp_path: Path) -> None:
     with Children(tmp_path) as children, pytest.raises(ChildFailed, match=r"(?s)s: ended with status 1.*no disk"):
         children.server("s", statement("raise SystemExit('no disk')"))
 

@@ -20,7 +20,7 @@ def test_lines_add_up_until_they_are_paid() -> None:
     assert 1 == cart.put(ctx, Line("tea", 350))
 
 
-def test_what_a_lost_activation_took_in_is_put_back() -> None:
+def test_items_of_a_lost_activation_are_restored() -> None:
     ctx = Context(Cart([Line("milk", 120)]))
     ShoppingCart().resolve(ctx, Cart([Line("milk", 120), Line("tea", 350)]))
     assert [Line("milk", 120), Line("tea", 350)] == ctx.state.lines

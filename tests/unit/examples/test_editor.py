@@ -21,12 +21,12 @@ def test_sum_is_worked_out(expression: str, result: str) -> None:
 
 
 @pytest.mark.parametrize("expression", ["", "1/0", "(1", "1)", "1 2", "..", "*", "(" * 30])
-def test_what_is_no_sum_is_refused(expression: str) -> None:
+def test_invalid_sum_is_refused(expression: str) -> None:
     with pytest.raises(ValueError, match="a sum expected"):
         evaluate(expression)
 
 
-def test_finished_lines_are_answered_once_behind_the_question() -> None:
+def test_finished_lines_are_answered_once_after_the_question() -> None:
     doc: Doc[Any] = Doc({"body": Text("für Zoë\n=12*7\n=import os\n=1+1")})
     text: Text = doc["body"]
 

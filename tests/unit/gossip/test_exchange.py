@@ -62,7 +62,7 @@ def rejected(machine: Swim) -> list[RejectReason]:
     return [event.reason for event in machine.take_events() if isinstance(event, PacketRejected)]
 
 
-def test_a_table_is_answered_with_what_was_known_before() -> None:
+def test_push_pull_is_answered_with_the_previous_table() -> None:
     machine = swim()
     answer, close = request(machine, PushPull(True, (entry("peer", MemberState.ALIVE),), b"state"))
 
@@ -75,7 +75,7 @@ def test_a_table_is_answered_with_what_was_known_before() -> None:
     assert UserState(b"state") in machine.take_events()
 
 
-def test_the_dead_of_others_are_suspects_first_and_the_left_are_left() -> None:
+def test_remote_dead_members_become_suspects_and_left_members_stay_left() -> None:
     machine = swim()
     request(machine, PushPull(False, (entry("a", MemberState.ALIVE), entry("b", MemberState.ALIVE, at=HOME))))
     request(machine, PushPull(False, (entry("a", MemberState.DEAD), entry("b", MemberState.LEFT))))
@@ -86,14 +86,14 @@ def test_the_dead_of_others_are_suspects_first_and_the_left_are_left() -> None:
     assert (MemberState.SUSPECT, MemberState.LEFT) == (a.state, b.state)
 
 
-def test_a_newcomer_learns_nothing_of_the_gone() -> None:
+def test_newcomer_does_not_learn_of_departed_members() -> None:
     machine = swim()
     request(machine, PushPull(False, tuple(entry(s.name, s) for s in MemberState if s is not MemberState.ALIVE)))
 
     assert ["self"] == [member.name for member in machine.members()]
 
 
-def test_one_misfit_does_not_spoil_a_table() -> None:
+def test_one_incompatible_member_does_not_invalidate_a_table() -> None:
     machine = swim()
     misfit = entry("misfit", MemberState.ALIVE, versions=bytes([1, 5, 2, 0, 0, 0]), at=HOME)
     request(machine, PushPull(False, (misfit, entry("good", MemberState.ALIVE))))
@@ -103,7 +103,7 @@ def test_one_misfit_does_not_spoil_a_table() -> None:
     assert [RejectReason.VERSION] == rejected(machine)
 
 
-def test_a_cluster_of_misfits_is_a_failed_join() -> None:
+def test_join_fails_if_all_members_are_incompatible() -> None:
     machine = swim()
     machine.join([PEER], now_ns=0)
     opened = machine.take_outgoing()[0]
@@ -167,7 +167,7 @@ def test_a_user_message_of_a_stream_is_an_event() -> None:
     assert UserMessage(b"x" * 5_000) in machine.take_events()
 
 
-def test_bytes_that_are_no_message_are_answered_with_an_error_and_closed() -> None:
+def test_invalid_bytes_get_an_error_and_the_stream_is_closed() -> None:
     machine = swim()
     stream = machine.accept_stream(PEER, now_ns=0)
     assert stream is not None
@@ -180,7 +180,7 @@ def test_bytes_that_are_no_message_are_answered_with_an_error_and_closed() -> No
     assert 1 == len(rejected(machine))
 
 
-def test_inbound_streams_are_bounded_and_places_come_free() -> None:
+def test_inbound_streams_are_bounded_and_their_slots_are_freed() -> None:
     machine = swim(replace(LAN, streams_max=3))
     streams = [machine.accept_stream(PEER, now_ns=0) for _ in range(4)]
     assert streams[3] is None
@@ -230,7 +230,7 @@ def test_stream_numbers_are_never_used_again() -> None:
     assert 5 == len(set(numbers))
 
 
-def test_a_table_that_holds_what_we_hold_is_no_news() -> None:
+def test_identical_table_causes_no_events() -> None:
     machine = swim()
     table = PushPull(False, (entry("a", MemberState.ALIVE), entry("b", MemberState.LEFT, at=HOME)))
     request(machine, table)

@@ -20,7 +20,7 @@ def test_endpoints_are_read_with_and_without_port(text: str, expected: Endpoint)
 
 
 @pytest.mark.parametrize("text", ["", ":80", "a:b", "a:0", "a:65536", "[::1", "[::1]80", "a:²"])
-def test_anything_else_is_refused(text: str) -> None:
+def test_invalid_endpoint_is_refused(text: str) -> None:
     with pytest.raises(ConfigError):
         parse_endpoint(text, default_port=7946)
 

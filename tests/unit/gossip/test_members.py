@@ -41,7 +41,7 @@ def test_a_pass_visits_every_member_once_and_the_next_pass_in_another_order() ->
     assert passes[0] != passes[1]
 
 
-def test_the_gone_are_forgotten_after_their_time_and_the_present_never() -> None:
+def test_only_departed_members_are_forgotten_after_their_timeout() -> None:
     table = table_of(
         member("alive", port=1),
         member("dead long ago", state=MemberState.DEAD, port=2, changed_ns=10),

@@ -21,7 +21,7 @@ def refusal(layers: PacketLayers, packet: bytes) -> RejectReason:
     return caught.value.reason
 
 
-def test_layers_come_off_as_they_went_on() -> None:
+def test_packet_layers_round_trip() -> None:
     keyring = Keyring([bytes(32)])
     for layers in (
         PLAIN,

@@ -138,7 +138,7 @@ def test_an_ack_through_a_helper_is_a_success() -> None:
     assert [ProbeOutcome.ACKED] == node.finished()
 
 
-def test_helpers_that_answer_nack_show_that_we_are_well() -> None:
+def test_nacks_from_helpers_keep_our_health_score() -> None:
     node = Node(4)
     _, ping = node.probe()
     node.advance(0.6)
@@ -150,7 +150,7 @@ def test_helpers_that_answer_nack_show_that_we_are_well() -> None:
     assert 0 == node.swim.local_health
 
 
-def test_helpers_that_stay_silent_show_that_we_are_not() -> None:
+def test_silent_helpers_worsen_our_health_score() -> None:
     node = Node(4)
     node.probe()
     node.advance(1.1)
@@ -171,7 +171,7 @@ def test_an_unhealthy_node_waits_longer_and_recovers_with_each_success() -> None
     assert 2 == node.swim.local_health
 
 
-def test_a_suspect_hears_of_it_with_the_ping() -> None:
+def test_ping_to_a_suspect_carries_the_suspicion() -> None:
     node = Node(1)
     destination, _ = node.probe()
     node.advance(1.2)

@@ -22,7 +22,7 @@ def test_what_was_sealed_opens(version: int, size: int) -> None:
     assert plain == Keyring([OTHER, KEY]).open(sealed, associated=b"lab")
 
 
-def test_another_key_another_label_or_a_flipped_bit_does_not_open() -> None:
+def test_wrong_key_wrong_label_or_a_flipped_bit_fails_decryption() -> None:
     sealed = Keyring([KEY]).seal(b"plain", nonce=NONCE, associated=b"lab")
     flipped = sealed[:-1] + bytes([sealed[-1] ^ 1])
 
@@ -64,7 +64,7 @@ def test_a_keyring_shows_no_keys() -> None:
     assert "Keyring(1 keys)" == repr(Keyring([KEY]))
 
 
-def test_labels_come_off_as_they_went_on() -> None:
+def test_labels_round_trip() -> None:
     assert (b"lab", b"data") == strip_label(add_label(b"data", b"lab"))
     assert (b"", b"data") == strip_label(add_label(b"data", b""))
 

@@ -181,7 +181,7 @@ def test_two_nodes_of_one_name_are_reported_on_both_and_the_first_stays(has_refu
         assert swims[1].local.endpoint == holder.endpoint
 
 
-def test_a_member_that_leaves_is_left_and_not_dead() -> None:
+def test_leaving_member_is_marked_as_left_and_not_dead() -> None:
     world = World(12)
     swims = world.cluster(5)
     world.run(5)
@@ -218,7 +218,7 @@ def test_nodes_that_leave_together_do_not_wait_for_each_other() -> None:
     )
 
 
-def test_a_leave_that_nobody_takes_ends_in_time() -> None:
+def test_unacknowledged_leave_ends_in_time() -> None:
     world = World(14)
     swims = world.cluster(2)
     world.run(5)
@@ -231,7 +231,7 @@ def test_a_leave_that_nobody_takes_ends_in_time() -> None:
     assert [LeaveFinished] == [type(e) for e in world.events["n1"] if isinstance(e, LeaveFinished)]
 
 
-def test_joining_nobody_is_an_answer_too() -> None:
+def test_join_without_any_response_still_returns() -> None:
     world = World(15)
     swim, gone = world.add("n1"), world.add("n2")
     world.kill(gone)
@@ -256,7 +256,7 @@ def test_the_halves_of_a_partitioned_cluster_find_each_other_again() -> None:
     world.run_until(lambda: agree(world, {f"n{i}" for i in range(1, 7)}), within=60)
 
 
-def test_the_gone_are_forgotten() -> None:
+def test_departed_members_are_forgotten() -> None:
     world = World(17)
     swims = world.cluster(3)
     world.run(5)

@@ -104,7 +104,7 @@ STATES: list[MemberState | None] = [None, *MemberState]
 
 @pytest.mark.parametrize(("state", "claim"), list(itertools.product(STATES, Claim)))
 @pytest.mark.parametrize("incarnation", [4, 5, 6])
-def test_the_table_decides(state: MemberState | None, claim: Claim, incarnation: int) -> None:
+def test_claims_follow_the_transition_table(state: MemberState | None, claim: Claim, incarnation: int) -> None:
     node = Node(peer_state=state)
     rule = TRANSITIONS.get((state, claim))
     is_effective = rule is not None and (
@@ -226,7 +226,7 @@ def test_independent_accusers_shorten_a_suspicion_and_are_passed_on() -> None:
     assert MemberState.DEAD is node.peer_state
 
 
-def test_one_accuser_alone_needs_long() -> None:
+def test_single_accuser_needs_the_full_suspicion_timeout() -> None:
     node = Node(replace(LAN, indirect_probes=0, is_stream_probe_enabled=False))
     for number in range(6):
         node.feed(alive(1, node=NodeName(f"n{number}"), at=Endpoint("10.0.1.1", 1_000 + number)))
@@ -305,7 +305,7 @@ def test_the_holder_of_a_name_is_told_of_a_second_one_once_per_probe_interval() 
     assert [SendDatagram(PEER_HOME, encode(second))] == told
 
 
-def test_who_is_probed_under_a_name_holds_it() -> None:
+def test_probed_node_is_the_holder_of_its_name() -> None:
     node = Node()
     node.feed(Ping(1, SELF), alive(1, node=SELF, at=AWAY))
 
@@ -401,7 +401,7 @@ def test_an_address_on_loopback_is_believed_on_its_own_machine_only() -> None:
     assert MemberState.ALIVE is node.peer_state
 
 
-def test_a_full_table_keeps_who_is_there() -> None:
+def test_full_table_keeps_its_existing_members() -> None:
     node = Node(replace(LAN, members_max=3))
     node.feed(alive(1, node=NodeName("third"), at=AWAY))
     for number in range(100):

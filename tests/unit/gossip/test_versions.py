@@ -7,7 +7,7 @@ from gossip.versions import are_compatible, are_sane, protocol_max
 SERF = Versions().wire
 
 
-def test_we_announce_what_a_serf_cluster_can_live_with() -> None:
+def test_announced_versions_are_compatible_with_serf() -> None:
     assert bytes([1, 5, 2, 2, 5, 4]) == SERF
 
 

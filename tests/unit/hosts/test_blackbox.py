@@ -19,7 +19,7 @@ def record(*, promised_ns: int) -> RealRecord:
     return RealRecord(nodes=3, requests=requests, finals={"tally": {"h0": ()}}, promised_ns=promised_ns)
 
 
-def test_calls_of_opaque_actors_are_owed_once_no_voter_is_of_the_first_release() -> None:
+def test_opaque_calls_are_guaranteed_once_no_voter_runs_the_first_release() -> None:
     found = record(promised_ns=15)
 
     assert [False, True, True] == [found.is_owed(request) for request in found.requests]
@@ -27,7 +27,7 @@ def test_calls_of_opaque_actors_are_owed_once_no_voter_is_of_the_first_release()
     assert (1, 1) == found.early()
 
 
-def test_all_calls_are_owed_where_all_nodes_are_of_this_version() -> None:
+def test_all_calls_are_guaranteed_if_all_nodes_run_this_version() -> None:
     found = record(promised_ns=0)
 
     assert 2 == len(acknowledged_once(found))

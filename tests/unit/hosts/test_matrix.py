@@ -37,7 +37,7 @@ def reached(weather: Weather, size: int, start: int) -> set[int]:
     return found
 
 
-def test_the_whole_matrix_is_every_size_with_every_network_and_everything_that_befalls_a_host() -> None:
+def test_whole_matrix_combines_every_size_network_fault_and_host_fault() -> None:
     names = [cell.name for cell in whole()]
     alone = {"3-sites-none", "5-sites-none", "3-single-none", "5-single-none", "3-full-none", "5-ring-none"}
     rolling = {"3-clean-restart", "3-clean-update", "3-clean-sdks"}
@@ -66,7 +66,7 @@ def test_faults_last_as_long_as_what_they_are_to_show_takes() -> None:
     assert all(seconds >= 8 for seconds in lasting.values())
 
 
-def test_the_brief_one_has_everything_that_befalls_a_host_and_ends_soon() -> None:
+def test_brief_matrix_has_every_host_fault_and_is_short() -> None:
     cells = list(brief())
 
     assert set(BRIEF) == {cell.name for cell in cells}
@@ -94,7 +94,7 @@ def test_over_a_bridge_everybody_is_reached_but_not_directly(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_one_way_cut_leaves_the_other_direction(size: int) -> None:
+def test_one_way_partition_keeps_the_other_direction(size: int) -> None:
     for seed in SEEDS:
         gone = cut(one_way(size, random.Random(seed)))
         assert gone
@@ -110,7 +110,7 @@ def test_a_single_host_and_all_others_do_not_reach_each_other(size: int) -> None
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_in_a_full_cut_nobody_reaches_anybody(size: int) -> None:
+def test_full_partition_isolates_every_host(size: int) -> None:
     weather = full(size, random.Random(1))
     assert [{start} for start in range(size)] == [reached(weather, size, start) for start in range(size)]
 
@@ -124,7 +124,7 @@ def test_in_a_ring_each_host_reaches_two_neighbours_and_all_others_by_them(size:
         assert set(range(size)) == reached(weather, size, 0)
 
 
-def test_deaths_are_mistakes_only_where_every_host_runs_and_is_reached() -> None:
+def test_deaths_count_as_false_only_if_all_hosts_are_reachable() -> None:
     connected = {cell.name for cell in whole() if cell.is_connected and cell.size == 3}
 
     assert {

@@ -5,7 +5,7 @@ import pytest
 from tests.hosts.shape import CLEAR, CUT, Shape, Weather, between, from_to
 
 
-def test_weather_survives_the_pipe() -> None:
+def test_link_faults_round_trip_through_json() -> None:
     weather = Weather(everywhere=Shape(loss=0.2, delay_s=0.1)).cutting(frozenset({(0, 2), (1, 0)}))
 
     assert weather == Weather.from_json(json.loads(json.dumps(weather.to_json())))

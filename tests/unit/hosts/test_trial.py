@@ -10,13 +10,13 @@ def cell(name: str) -> Cell:
     return CELLS[name]
 
 
-def test_a_network_that_did_nothing_is_found() -> None:
+def test_network_fault_without_effect_is_detected() -> None:
     assert ["faults: no frame was cut"] == without_effect(cell("3-split-none"), {"seen": 9, "delivered": 9}, True)
     assert [] == without_effect(cell("3-split-none"), {"seen": 9, "cut": 1}, True)
     assert [] == without_effect(cell("3-clean-none"), {"seen": 9, "delivered": 9}, True)
 
 
-def test_every_network_but_the_clean_one_has_something_to_show() -> None:
+def test_every_network_fault_has_a_counter_that_proves_it() -> None:
     silent = {each.network for each in CELLS.values() if not each.network_fault.shows}
 
     assert {"clean"} == silent
@@ -26,7 +26,7 @@ def test_a_disk_that_was_not_full_for_the_node_is_found() -> None:
     assert ["faults: diskfull had no effect on the node"] == without_effect(cell("3-clean-diskfull"), {}, False)
 
 
-def test_a_slow_line_is_borne_when_nobody_is_taken_for_dead_and_majorities_answer() -> None:
+def test_slow_link_passes_if_no_node_is_declared_dead_and_quorums_respond() -> None:
     def asked(outcome: Outcome, count: int) -> list[Call]:
         look = Call(
             number=0, client=0, node="h0", key=EntryKey("s", "k", "ORSet"), operations=(), is_update=False,

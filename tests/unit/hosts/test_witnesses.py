@@ -60,7 +60,7 @@ def remove(element: str) -> Operation:
     return Operation("remove", (element,))
 
 
-def test_what_was_done_and_is_there_breaks_nothing() -> None:
+def test_applied_and_present_updates_break_no_guarantee() -> None:
     told = Told().call(TAGS, *add("x", "y")).call(TAGS, remove("x")).call(COUNT, Operation("increment", (3,)))
     told.call(COUNT, value=3).call(NOTE, Operation("set", ("n",)))
     held: dict[EntryKey, PlainValue] = {TAGS: ("y",), COUNT: 3, NOTE: "n"}
@@ -103,7 +103,7 @@ def test_an_element_that_nobody_added_is_found() -> None:
     assert ["meaning"] == told.broken({TAGS: ("x", "z")})
 
 
-def test_a_counter_below_or_above_what_was_told_is_found() -> None:
+def test_counter_outside_the_acknowledged_range_is_detected() -> None:
     told = Told().call(COUNT, Operation("increment", (3,)))
     told.call(COUNT, Operation("increment", (5,)), outcome=Outcome.UNKNOWN)
     told.call(COUNT, Operation("increment", (7,)), outcome=Outcome.FAILED)
@@ -120,7 +120,7 @@ def test_a_text_that_was_overwritten_where_it_was_seen_is_found() -> None:
     assert [] == told.broken({NOTE: "new"})
 
 
-def test_texts_of_two_nodes_may_stand_either_way() -> None:
+def test_either_of_two_concurrent_texts_may_win() -> None:
     told = Told().call(NOTE, Operation("set", ("one",))).call(NOTE, Operation("set", ("other",)), node="b")
 
     assert [[], []] == [told.broken({NOTE: "one"}), told.broken({NOTE: "other"})]
@@ -136,7 +136,7 @@ def test_nodes_with_unequal_bytes_are_found() -> None:
     assert ["convergence"] == Told().call(TAGS, *add("x")).broken({TAGS: ("x",)}, {TAGS: ("x",)}, digests="01")
 
 
-def test_a_local_call_that_a_node_in_order_did_not_do_is_found() -> None:
+def test_unanswered_local_call_at_a_healthy_node_is_detected() -> None:
     told = Told().call(TAGS, *add("x"), outcome=Outcome.UNKNOWN)
     told.call(TAGS, *add("y"), outcome=Outcome.UNKNOWN, level="majority").call(TAGS, *add("z"), node="b")
 

@@ -28,7 +28,7 @@ def test_result_is_one_json_object_that_names_every_kind_of_fault() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "x", "3:1", "1:x", "-3:-1", "1:2:3"])
-def test_range_that_is_none_is_refused_and_says_what_was_expected(text: str) -> None:
+def test_invalid_range_is_refused_with_the_expected_format(text: str) -> None:
     code, _, err = invoke("--seeds", text)
     assert 2 == code
     assert "expected A:B" in err

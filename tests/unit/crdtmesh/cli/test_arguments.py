@@ -61,7 +61,7 @@ def test_an_unknown_option_beside_json_names_the_nearest() -> None:
     ("bind", "expected"),
     [("127.0.0.2", "127.0.0.2:9980"), ("::1", "[::1]:9980"), ("192.0.2.1", "unix:/run/mesh.sock")],
 )
-def test_the_settings_own_node_is_asked_where_it_wants_no_token(
+def test_configured_local_node_is_asked_at_its_tokenless_endpoint(
     bind: str, expected: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("CRDTMESH_API_BIND", bind)
@@ -77,7 +77,7 @@ def test_an_instance_is_spawned_by_its_name_without_the_system() -> None:
     assert "'shop/joe' has a slash" in ran.output
 
 
-def test_text_without_quotes_is_told_how_to_write_it() -> None:
+def test_unquoted_text_gets_a_hint() -> None:
     with pytest.raises(ConfigError, match="""a text is written '"milk"'"""):
         parse_json("milk")
 
@@ -103,7 +103,7 @@ def test_standard_input_is_read_as_editors_save_it(encoding: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_a_first_line_comes_with_what_was_pasted_behind_it(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_first_line_includes_what_was_pasted_after_it(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
     reader, writer = os.pipe()
     os.write(writer, "crdtmesh-join\r\n-1\r\n".encode(encoding))
     with open(reader, encoding="utf-8") as pasted:
@@ -114,7 +114,7 @@ def test_a_first_line_comes_with_what_was_pasted_behind_it(encoding: str, monkey
     os.close(writer)
 
 
-def test_standard_input_that_is_closed_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_closed_standard_input_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", None)
     with pytest.raises(ConfigError, match="it is closed"):
         read_input()
@@ -128,7 +128,7 @@ def test_a_name_without_a_system_belongs_to_the_configured_one(monkeypatch: pyte
     assert ("home", "a/b") == split_name("home/a/b")
 
 
-def test_who_left_out_the_system_is_told_where_it_stands() -> None:
+def test_missing_system_gets_a_hint_where_to_put_it() -> None:
     assert "; in another system it is SYSTEM/milk" == other_system("milk")
     assert "" == other_system("home/milk")
 
@@ -147,7 +147,7 @@ def test_clients_read_the_same_file_as_the_node(
 
 
 @pytest.mark.parametrize("name", ["/milk", "home/", "/"])
-def test_half_a_name_is_refused(name: str) -> None:
+def test_incomplete_name_is_refused(name: str) -> None:
     with pytest.raises(ConfigError, match="SYSTEM/NAME"):
         split_name(name)
 
@@ -164,13 +164,13 @@ def test_columns_stay_straight_whatever_the_letters(capsys: pytest.CaptureFixtur
     assert "KEY   N\n東京  1\ncafe\u0301  2\n👩\u200d👩\u200d👧👍🏽  3\n" == capsys.readouterr().out
 
 
-def test_what_a_terminal_would_obey_is_escaped_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_are_escaped_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
     echo_table(("KEY",), [("shop/cart\x1fmary",), ("\x1b[2Jmüsli",)])
 
     assert "KEY\nshop/cart\\x1fmary\n\\x1b[2Jmüsli\n" == capsys.readouterr().out
 
 
-def test_settings_are_shown_as_a_file_that_says_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_settings_are_printed_as_an_equivalent_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     show = ["config", "show", "--data-dir", "küche", "--ttl", "session/*=30m", "--durability", "cache/*=interval(20)"]
     shown = CliRunner().invoke(cli, show)
@@ -181,7 +181,7 @@ def test_settings_are_shown_as_a_file_that_says_the_same(tmp_path: Path, monkeyp
     assert (0, shown.output) == (again.exit_code, again.output)
 
 
-def test_a_data_folder_that_a_variable_left_empty_is_not_the_current_one(
+def test_empty_data_folder_variable_does_not_mean_the_current_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -193,7 +193,7 @@ def test_a_data_folder_that_a_variable_left_empty_is_not_the_current_one(
     assert 'data_dir = "."' in CliRunner().invoke(cli, asked).output
 
 
-async def test_a_time_that_is_none_is_answered_with_one() -> None:
+async def test_invalid_time_gets_an_example() -> None:
     client = Client("127.0.0.1:1")
 
     with pytest.raises(ConfigError, match="2030-12-31T18:00"):
@@ -225,7 +225,7 @@ def test_a_last_attempt_that_a_busy_machine_holds_up_keeps_the_advice(monkeypatc
     assert "error: attempt 1; start a node with crdtmesh up" in ran.output
 
 
-def test_a_node_that_stands_still_is_waited_for_once_and_not_to_be_started_again_beside_itself() -> None:
+def test_stalled_node_is_awaited_once_and_no_second_start_is_suggested() -> None:
     with socket.create_server(("127.0.0.1", 0)) as still:
         endpoint = f"127.0.0.1:{still.getsockname()[1]}"
         began_s = time.monotonic()
@@ -236,7 +236,7 @@ def test_a_node_that_stands_still_is_waited_for_once_and_not_to_be_started_again
     assert time.monotonic() - began_s < 1.9
 
 
-def test_a_home_of_somebody_else_is_told_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_home_of_another_user_is_reported_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def forbidden(path: Path, **_: object) -> bool:
         raise PermissionError(errno.EACCES, "Permission denied", str(path))
 
@@ -297,7 +297,7 @@ def test_every_command_explains_itself(name: str) -> None:
         (["demo", "--secnds", "5"], "--seconds"),
     ],
 )
-def test_a_mistyped_word_is_answered_with_the_nearest(arguments: list[str], hint: str) -> None:
+def test_mistyped_word_suggests_the_nearest(arguments: list[str], hint: str) -> None:
     ran = CliRunner().invoke(cli, arguments)
 
     assert 2 == ran.exit_code
@@ -315,18 +315,18 @@ def test_a_delay_is_a_length_of_time_or_a_number_of_seconds(text: str, expected:
     assert expected == seconds("--delay", text)
 
 
-def test_a_delay_that_is_none_says_how_one_is_written() -> None:
+def test_invalid_delay_gets_an_example() -> None:
     with pytest.raises(ConfigError, match="--delay: expected a length of time such as 90s"):
         seconds("--delay", "soon")
 
 
 @pytest.mark.parametrize("text", ["[" * 20_000, "9" * 5_000])
-def test_json_that_can_not_be_read_is_refused_in_words(text: str) -> None:
+def test_unreadable_json_is_refused_with_a_message(text: str) -> None:
     with pytest.raises(ConfigError, match="expected JSON"):
         parse_json(text)
 
 
-def test_errors_of_settings_are_json_where_that_was_asked_for() -> None:
+def test_settings_errors_are_json_on_request() -> None:
     ran = CliRunner().invoke(cli, ["status", "--endpoint", "nonsense", "--format", "json"])
 
     assert 2 == ran.exit_code
@@ -351,14 +351,14 @@ def test_errors_of_the_command_line_are_json_too(arguments: list[str], said: str
         assert said in json.loads(ran.output)["error"]
 
 
-def test_words_of_another_program_ask_for_no_json() -> None:
+def test_arguments_of_a_child_command_do_not_select_json() -> None:
     ran = CliRunner().invoke(cli, ["lock", "--timeout", "soon", "shops/till", "--", "ls", "--format", "json"])
 
     assert (2, "Usage:") == (ran.exit_code, ran.output[:6])
 
 
 @pytest.mark.parametrize("text", ["\u201cmilk\u201d", '\u2018"milk"\u2019', "\u201emilk\u201c"])
-def test_quotes_of_a_word_processor_are_no_part_of_the_text_that_is_proposed(text: str) -> None:
+def test_typographic_quotes_are_omitted_from_the_suggested_text(text: str) -> None:
     with pytest.raises(ConfigError, match=r"""a text is written '"milk"'$"""):
         parse_json(text)
 
@@ -370,7 +370,7 @@ def test_help_of_a_command_is_asked_for_by_its_name_too() -> None:
     )
 
 
-def test_what_the_client_refuses_ends_the_command_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_side_refusal_ends_the_command_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     async def there(*_: object, **__: object) -> None:
         pass
 
@@ -380,7 +380,7 @@ def test_what_the_client_refuses_ends_the_command_in_one_line(monkeypatch: pytes
     assert (2, "error: expected a ttl of 1 s or more, got 0.5\n") == (ran.exit_code, ran.output)
 
 
-def test_a_batch_in_a_file_is_told_how_it_is_read(tmp_path: Path) -> None:
+def test_batch_given_as_a_file_name_gets_a_hint(tmp_path: Path) -> None:
     (tmp_path / "batch.json").write_text("[]")
     with pytest.raises(ConfigError, match="state batch - < FILE"):
         batch_text(f"@{tmp_path}/batch.json")
@@ -409,7 +409,7 @@ def test_a_prefix_may_end_with_a_slash(text: str, expected: tuple[str, str]) -> 
     assert expected == split_prefix(text)
 
 
-def test_who_watches_a_system_as_one_lists_it_is_told_how(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watching_a_system_with_list_syntax_gets_a_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     async def there(*_: object, **__: object) -> None:
         pass
 
@@ -419,13 +419,13 @@ def test_who_watches_a_system_as_one_lists_it_is_told_how(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("module", ["crdtmesh", "crdtmesh.cli"])
-def test_help_is_the_same_text_by_either_way(module: str) -> None:
+def test_help_command_and_help_option_print_the_same_text(module: str) -> None:
     ran = subprocess.run([sys.executable, "-m", module, "-h"], capture_output=True, text=True, check=True)
     assert CliRunner().invoke(cli, ["--help"]).output == ran.stdout
 
 
 @pytest.mark.parametrize("option", ["--endpoint=127.0.0.1", "--timeout=-1"])
-def test_of_address_and_timeout_the_wrong_one_is_named(option: str) -> None:
+def test_error_names_whether_the_address_or_the_timeout_is_wrong(option: str) -> None:
     ran = CliRunner().invoke(cli, ["status", option])
 
     assert ran.output.startswith(f"error: {option.partition('=')[0]}: expected ")

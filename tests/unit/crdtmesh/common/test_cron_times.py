@@ -61,7 +61,7 @@ def test_clock_changes_neither_lose_nor_double_a_daily_time(
 
 @pytest.mark.parametrize("expression", ["30 2 * * *", "*/20 * * * *", "0 */3 * * *", "5 1-3 * * *", "* * 1 * * *"])
 @pytest.mark.parametrize("zone", ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "UTC"])
-def test_the_latest_of_many_is_the_one_that_counting_finds(expression: str, zone: str) -> None:
+def test_latest_occurrence_matches_a_linear_search(expression: str, zone: str) -> None:
     times, rng = parse_cron(expression, zone), random.Random(7)
     for change in ("2026-03-08T02:00", "2026-03-29T02:00", "2026-10-04T02:00", "2026-10-25T02:00", "2026-11-01T02:00"):
         after_ms = ms(change, "UTC") - rng.randrange(30 * HOUR_MS)
@@ -98,12 +98,12 @@ def test_the_latest_of_many_is_the_one_that_counting_finds(expression: str, zone
         (" ".join(["0," * 200 + "0", "6 * * *"]), "", "characters"),
     ],
 )
-def test_what_never_fires_or_is_no_zone_is_refused_with_its_cause(expression: str, zone: str, words: str) -> None:
+def test_impossible_schedule_or_unknown_zone_is_refused_with_its_cause(expression: str, zone: str, words: str) -> None:
     with pytest.raises(CronInvalid, match=words):
         parse_cron(expression, zone)
 
 
-def test_spaces_of_people_say_nothing() -> None:
+def test_extra_whitespace_is_ignored() -> None:
     assert parse_cron("0 6 * * *", "Europe/Berlin") == parse_cron("  0\t6 *  * *\n", " Europe/Berlin ")
 
 

@@ -11,7 +11,7 @@ from crdtmesh.common.durations import NEVER_MS, SYNC_MS, durability_ms, duration
     ("text", "expected"),
     [("1ms", 1), ("90s", 90_000), ("1.5h", 5_400_000), ("15m", 900_000), ("7d", 604_800_000), ("60", 60_000)],
 )
-def test_a_number_and_a_unit_make_a_length(text: str, expected: int) -> None:
+def test_number_with_a_unit_is_a_duration(text: str, expected: int) -> None:
     assert expected == duration_ms(text)
 
 
@@ -26,7 +26,7 @@ def test_a_number_and_a_unit_make_a_length(text: str, expected: int) -> None:
         (" 15m\n", 900_000),
     ],
 )
-def test_a_length_is_read_as_people_say_it(text: str, expected: int) -> None:
+def test_spelled_out_durations_are_accepted(text: str, expected: int) -> None:
     assert expected == duration_ms(text)
 
 
@@ -34,7 +34,7 @@ def test_a_length_is_read_as_people_say_it(text: str, expected: int) -> None:
     "text",
     ["", "0", "s", "-1s", "0s", "1w", "1e3s", "0.1ms", "9999999999s", "1h30", "30M", "1,5h", "5 minuets", "1h, 30m"],
 )
-def test_anything_else_is_refused_with_an_example(text: str) -> None:
+def test_invalid_duration_is_refused_with_an_example(text: str) -> None:
     with pytest.raises(ValueError, match="such as 90s"):
         duration_ms(text)
 
@@ -47,6 +47,6 @@ def test_a_durability_mode_has_an_interval(text: str, expected: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "never", "interval()", "interval(0)", "interval(60001)", "interval(-1)", "100"])
-def test_any_other_mode_is_refused_with_those_there_are(text: str) -> None:
+def test_unknown_mode_is_refused_with_the_valid_modes(text: str) -> None:
     with pytest.raises(ValueError, match="expected sync, interval"):
         durability_ms(text)

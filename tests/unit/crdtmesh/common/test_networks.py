@@ -57,12 +57,12 @@ def test_an_entry_covers_nothing_else(text: str, address: str, port: int) -> Non
         "[10.0.0.0/8]x",
     ],
 )
-def test_what_is_no_network_is_refused(text: str) -> None:
+def test_invalid_network_is_refused(text: str) -> None:
     with pytest.raises(ValueError):  # noqa: PT011 - any reason will do
         AllowedNetwork.parse(text)
 
 
-async def test_a_port_that_is_taken_is_told_without_its_address() -> None:
+async def test_port_in_use_is_reported_without_its_address() -> None:
     taken = socket.create_server(("127.0.0.1", 0))
     with taken, pytest.raises(OSError, match="address already in use") as failed:
         await asyncio.start_server(lambda _, __: None, *taken.getsockname())
@@ -70,7 +70,7 @@ async def test_a_port_that_is_taken_is_told_without_its_address() -> None:
     assert "Address already in use" == address_failure(failed.value)
 
 
-def test_what_is_no_error_of_the_system_is_told_in_its_own_words() -> None:
+def test_non_system_error_keeps_its_own_message() -> None:
     assert "no such name" == address_failure(socket.gaierror(socket.EAI_NONAME, "no such name"))
     assert "nothing to bind" == address_failure(OSError("nothing to bind"))
 

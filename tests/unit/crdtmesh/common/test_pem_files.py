@@ -61,7 +61,7 @@ def test_a_client_reads_its_certificate(tmp_path: Path, encoding: str) -> None:
     Credentials(authority=authority, certificate=certificate).check()
 
 
-def test_a_file_that_is_not_what_its_mark_says_is_named(tmp_path: Path) -> None:
+def test_file_that_contradicts_its_marker_is_named(tmp_path: Path) -> None:
     authority, certificate = files(tmp_path, "utf-8")
     certificate.write_bytes(b"\xef\xbb\xbf\xff" + certificate.read_bytes())
 
@@ -86,12 +86,12 @@ def test_a_file_that_is_not_what_its_mark_says_is_named(tmp_path: Path) -> None:
     ],
     ids=["indented", "quoted", "spaced", "mac", "escaped", "one-line", "cat", "dashes", "mail"],
 )
-def test_what_became_of_a_certificate_on_its_way_is_undone(resaved: Callable[[str], str]) -> None:
+def test_certificate_mangled_in_transit_is_repaired(resaved: Callable[[str], str]) -> None:
     for data in clean():
         assert data == pem(resaved(data.decode()).encode())
 
 
-def test_an_indented_authority_behind_another_is_believed_too(tmp_path: Path) -> None:
+def test_indented_second_authority_is_trusted_too(tmp_path: Path) -> None:
     own, trusted = clean()
     first, mark, second = trusted.partition(b"END CERTIFICATE-----\n")
     (tmp_path / "a.pem").write_bytes(own)
@@ -123,9 +123,7 @@ def test_a_file_that_can_not_be_used_says_why(tmp_path: Path, spoilt: Callable[[
         TlsLinks(NAME, authority=tmp_path / "authority.pem", certificate=tmp_path / "a.pem")
 
 
-def test_a_key_with_a_password_is_told_where_nobody_can_be_asked(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_encrypted_key_is_reported_if_no_prompt_is_possible(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.stdin", None)
     request, authority = new_request("a"), Authority.new("test", now=NOW)
     locked = request.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret"))

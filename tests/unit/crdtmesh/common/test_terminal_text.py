@@ -11,7 +11,7 @@ from crdtmesh.common.terminal_text import json_text, visible, visible_lines
 
 
 @pytest.mark.parametrize("sign", ["\x1b", "\n", "\r", "\x7f", "\x85", "\x9b", "\u200e", "\u202e", "\u2066", "\u2028"])
-def test_what_a_terminal_obeys_becomes_an_escape(sign: str) -> None:
+def test_control_characters_are_escaped(sign: str) -> None:
     assert visible(f"a{sign}b").isprintable()
     assert json_text({sign: f"a{sign}b"}).isprintable()
     assert {sign: f"a{sign}b"} == json.loads(json_text({sign: f"a{sign}b"}))
@@ -25,7 +25,7 @@ def test_text_of_every_language_stays(text: str) -> None:
     assert f'"{text}"' == json_text(text)
 
 
-def test_lines_that_are_meant_stay_lines() -> None:
+def test_intended_line_breaks_are_kept() -> None:
     assert "a\n    b\\x1b" == visible_lines("a\n\tb\x1b")
 
 

@@ -21,7 +21,7 @@ TEXT = "name = 'Küche'\nport = 1\n"
         pytest.param(TEXT.replace("\n", "\r").encode(), id="line ends of old editors"),
     ],
 )
-def test_every_marked_encoding_reads_alike(data: bytes) -> None:
+def test_every_encoding_with_a_bom_is_read_correctly(data: bytes) -> None:
     assert TEXT == decode(data)
 
 

@@ -38,7 +38,7 @@ def test_a_value_that_can_not_be_used_is_refused(settings: dict[str, Any]) -> No
 
 
 @pytest.mark.parametrize("setting", ["socket", "http_socket"])
-def test_a_path_too_long_for_a_socket_matters_only_to_who_opens_it(setting: str) -> None:
+def test_overlong_socket_path_fails_only_when_it_is_opened(setting: str) -> None:
     settings: dict[str, Any] = {setting: Path("/" + "x" * 107)}
     config = NodeConfig(**settings)
     with pytest.raises(ConfigError, match="108 bytes"):
@@ -58,44 +58,44 @@ def test_the_dump_shows_what_is_in_force(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("rule", ["x", "x=", "x=5 parsecs", "=5s", "x=0s"])
-def test_a_ttl_that_is_none_is_refused_with_an_example(rule: str) -> None:
+def test_invalid_ttl_is_refused_with_an_example(rule: str) -> None:
     with pytest.raises(ConfigError, match="--ttl or CRDTMESH_TTL"):
         NodeConfig(ttl=(rule,))
 
 
-def test_blanks_around_the_sign_of_a_rule_are_no_part_of_it() -> None:
+def test_spaces_around_the_separator_of_a_rule_are_ignored() -> None:
     assert (("session/*", 1_800_000), ("a b", 1_000)) == NodeConfig(ttl=("session/* = 30 min", "a b=1s")).ttl_rules
     assert (("cache/*", -1),) == NodeConfig(durability=("cache/* = none",)).durability_rules
 
 
 @pytest.mark.parametrize("rules", ["a/*=30m;b/*=2h", "a/* = 30 min; b/* = 2 h", "a/*=30m\nb/*=2h"])
-def test_rules_without_commas_between_them_are_not_taken_for_one_that_fits_no_key(rules: str) -> None:
+def test_rules_without_commas_are_not_read_as_one_pattern(rules: str) -> None:
     with pytest.raises(ConfigError, match="put commas between them"):
         NodeConfig(ttl=(rules,))
     assert (("a=5;b=red;*", 1_000),) == NodeConfig(ttl=("a=5;b=red;*=1s",)).ttl_rules
 
 
 @pytest.mark.parametrize("network", ["lan", "10.0.0.1/8", "10.0.0.*"])
-def test_a_network_of_members_that_is_none_is_refused_with_its_setting(network: str) -> None:
+def test_invalid_member_network_is_refused_with_its_setting(network: str) -> None:
     with pytest.raises(ConfigError, match=r"expected a network such as 10\.0\.0\.0/8.*--gossip-allow"):
         NodeConfig(gossip_allow=(network,))
 
 
-def test_members_without_commas_between_them_are_answered_by_some_with_them() -> None:
+def test_members_without_commas_get_a_corrected_example() -> None:
     with pytest.raises(ConfigError, match=r"for example 192\.168\.1\.10:7946, 192"):
         NodeConfig(join=("10.0.0.1:7946 10.0.0.2:7946",))
 
 
-def test_a_level_of_documents_that_is_none_is_refused() -> None:
+def test_invalid_document_level_is_refused() -> None:
     with pytest.raises(ConfigError, match="--document-write or CRDTMESH_DOCUMENT_WRITE"):
         NodeConfig(document_write="some")
 
 
-def test_a_durability_mode_that_is_none_is_refused() -> None:
+def test_invalid_durability_mode_is_refused() -> None:
     with pytest.raises(ConfigError, match="--durability or CRDTMESH_DURABILITY"):
         NodeConfig(durability=("x=fast",))
 
 
-def test_an_ipv6_address_without_brackets_is_answered_by_one_with_them() -> None:
+def test_ipv6_address_without_brackets_gets_a_corrected_example() -> None:
     with pytest.raises(ConfigError, match=r"for example \[fd00::10\]:7946"):
         NodeConfig(join=("fd00::7:7946",))

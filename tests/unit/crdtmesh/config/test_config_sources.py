@@ -21,7 +21,7 @@ def test_flags_win_over_variables_and_variables_over_the_file(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_file_that_windows_saved_says_the_same(tmp_path: Path, encoding: str) -> None:
+def test_file_saved_on_windows_gives_the_same_settings(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "crdtmesh.toml"
     file.write_bytes('# Küche\r\nsystem = "shops"\r\n'.encode(encoding))
 
@@ -45,7 +45,7 @@ def test_an_invisible_character_from_a_web_page_is_named(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("saved", ['"{}"', "'{}'", "{}\r", " {} ", '"{}" # the hall\'s', "'{}'\t# 'hall'"])
-def test_a_variable_of_a_saved_file_says_what_a_shell_would_say(saved: str) -> None:
+def test_variable_from_a_saved_file_is_read_as_a_shell_would(saved: str) -> None:
     given = {"CRDTMESH_NAME": "hall", "CRDTMESH_DATA_DIR": "/srv/mesh", "CRDTMESH_VOTES": "false"}
 
     config = load(environment={name: saved.format(value) for name, value in given.items()})
@@ -53,7 +53,7 @@ def test_a_variable_of_a_saved_file_says_what_a_shell_would_say(saved: str) -> N
     assert ("hall", Path("/srv/mesh"), False) == (config.name, config.data_dir, config.votes)
 
 
-def test_what_can_be_meant_as_it_stands_stays_so(tmp_path: Path) -> None:
+def test_plausible_literal_value_is_left_unchanged(tmp_path: Path) -> None:
     folder = tmp_path / "hall "
     folder.mkdir()
     given = {"CRDTMESH_GOSSIP_LABEL": '"hall"', "CRDTMESH_DATA_DIR": str(folder), "CRDTMESH_IDENTITY_DIR": '"/srv" '}
@@ -63,7 +63,7 @@ def test_what_can_be_meant_as_it_stands_stays_so(tmp_path: Path) -> None:
     assert ('"hall"', folder, Path("/srv")) == (config.gossip_label, config.data_dir, config.identity_dir)
 
 
-def test_a_comment_behind_a_path_is_no_part_of_it(tmp_path: Path) -> None:
+def test_comment_after_a_path_is_ignored(tmp_path: Path) -> None:
     folder = tmp_path / "room #5"
     given = {"CRDTMESH_DATA_DIR": f"{folder} # of the hall", "CRDTMESH_IDENTITY_DIR": f"'{folder}'"}
 
@@ -89,7 +89,7 @@ def test_a_user_without_a_home_directory_is_told_what_to_set(monkeypatch: pytest
         load(flags={}, environment={"CRDTMESH_DATA_DIR": "~nobody-here/data"})
 
 
-def test_a_relative_folder_of_the_user_counts_only_where_it_was_used_before(
+def test_relative_user_folder_applies_only_if_it_was_used_before(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -109,7 +109,7 @@ def test_spawn_variables_are_understood_and_ours_win() -> None:
     assert (4321, "shop") == (config.grpc_port, config.system)
 
 
-def test_a_spawn_user_brings_the_variables_of_his_proxy() -> None:
+def test_spawn_proxy_variables_are_accepted() -> None:
     config = load(
         environment={
             "PROXY_HTTP_PORT": "9002",
@@ -140,11 +140,11 @@ def test_log_levels_of_spawn_are_understood(spawn: str, ours: str) -> None:
         ({"PROXY_UDS_ADDRESS": "/shared/spawn.sock"}, None),
     ],
 )
-def test_spawns_socket_counts_when_it_is_enabled(environment: dict[str, str], socket: Path | None) -> None:
+def test_spawn_socket_is_used_when_it_is_enabled(environment: dict[str, str], socket: Path | None) -> None:
     assert socket == load(environment=environment).http_socket
 
 
-def test_what_spawn_writes_for_this_machine_is_loopback() -> None:
+def test_spawn_local_address_means_loopback() -> None:
     assert "127.0.0.1" == load(environment={"USER_FUNCTION_HOST": "0.0.0.0"}).user_function_host
 
 
@@ -169,7 +169,7 @@ def test_an_unknown_key_in_the_file_names_the_nearest(tmp_path: Path) -> None:
     ("text", "told"),
     [("peers = []", "known: activations_max, "), ("[server]\nname = 'a'", "unknown section 'server'")],
 )
-def test_what_is_no_slip_of_a_setting_is_not_taken_for_one(tmp_path: Path, text: str, told: str) -> None:
+def test_unrelated_variable_is_not_reported_as_a_typo(tmp_path: Path, text: str, told: str) -> None:
     file = tmp_path / "crdtmesh.toml"
     file.write_text(text)
 
@@ -250,7 +250,7 @@ def test_pods_of_spawns_operator_find_each_other_by_its_variables() -> None:
     assert ("mdns", ()) == (alone.discovery, alone.join)
 
 
-def test_the_folder_that_spawns_operator_names_for_contracts_counts_once_it_has_one(tmp_path: Path) -> None:
+def test_spawn_contract_folder_is_used_once_it_has_a_contract(tmp_path: Path) -> None:
     given = {"PROXY_GRPC_INCLUDE_PROTOS_PATH": str(tmp_path)}
     assert load(environment=given).protos is None
     (tmp_path / "shop.proto").touch()

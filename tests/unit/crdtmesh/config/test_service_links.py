@@ -35,7 +35,7 @@ def test_variables_of_a_docker_link_change_no_setting() -> None:
     assert load() == load(environment=linked)
 
 
-def test_settings_beside_a_service_count_and_a_slip_is_still_told() -> None:
+def test_settings_apply_next_to_service_variables_and_typos_are_reported() -> None:
     beside = links("CRDTMESH") | {"CRDTMESH_GRPC_PORT": "19980", "CRDTMESH_NAME": "cellar"}
     config = load(environment=beside)
     assert (19980, "cellar") == (config.grpc_port, config.name)

@@ -48,7 +48,7 @@ def test_removed_element_does_not_come_back_with_an_old_state() -> None:
     assert () == a.value
 
 
-def test_element_behind_a_gap_does_not_vanish() -> None:
+def test_element_after_a_gap_does_not_vanish() -> None:
     a, b = pair(OR_SET)
     milk = a.apply(Operation("add", ("milk",)))
     eggs = a.apply(Operation("add", ("eggs",)))
@@ -144,7 +144,7 @@ def test_increments_after_a_restart_under_the_old_replica_id_would_be_lost() -> 
     assert 5 == reused.value
 
 
-def test_part_of_a_replica_that_left_counts_once_however_it_arrives() -> None:
+def test_contribution_of_a_departed_replica_counts_once() -> None:
     a, b = pair(PN_COUNTER)
     gone = State(PN_COUNTER, TABLE, replica_id=b"c" * 16)
     gone.apply(Operation("increment", (5,)))
@@ -270,7 +270,7 @@ def test_writes_of_one_replica_leave_one_live_dot(data_type: DataType[Any], oper
     assert 1 == len(list(data_type.dots(b.delta().store)))
 
 
-def test_ballot_takes_the_place_of_the_one_before_it() -> None:
+def test_new_ballot_replaces_the_previous_ballot() -> None:
     a, b = pair(VOTE)
     for ballot in (True, False, True):
         a.apply(Operation("vote", (ballot,)))
@@ -306,7 +306,7 @@ def test_own_siblings_behind_a_gap_count_once() -> None:
             assert expected == b.value
 
 
-def test_newest_own_sibling_behind_a_gap_is_the_one_that_counts() -> None:
+def test_newest_own_sibling_after_a_gap_wins() -> None:
     a, b = pair(VOTE)
     sent = [a.apply(Operation("vote", (ballot,))) for ballot in (True, False)]
     sent += [a.apply(Operation("withdraw")), a.apply(Operation("vote", (False,)))]
@@ -341,7 +341,7 @@ def test_removal_that_arrives_twice_at_a_large_set_changes_nothing_more() -> Non
     assert a == b
 
 
-def test_copy_of_a_large_set_and_its_original_see_removals_each_for_itself() -> None:
+def test_copy_of_a_large_set_tracks_removals_independently() -> None:
     a, b = _large_set_with_index()
     delta = b.apply(Operation("remove", (7,)))
     assert delta is not None

@@ -55,7 +55,7 @@ def test_concurrent_values_are_kept_until_one_is_written_over_them() -> None:
     assert ("both",) == b.value
 
 
-def test_resolve_writes_what_is_made_of_concurrent_values_and_takes_no_dot_where_there_is_one() -> None:
+def test_resolve_merges_concurrent_values_and_takes_no_dot_for_a_single_value() -> None:
     a, b = pair("MVRegister")
     a.apply(Operation("set", (3,)))
     b.apply(Operation("set", (5,)))
@@ -107,7 +107,7 @@ def test_only_a_register_that_keeps_concurrent_values_resolves() -> None:
         a.resolve(max)
 
 
-def test_what_cannot_be_held_is_no_resolution() -> None:
+def test_invalid_value_is_refused_as_a_resolution() -> None:
     a, b = pair("MVRegister")
     a.apply(Operation("set", (1,)))
     b.apply(Operation("set", (2,)))

@@ -18,7 +18,7 @@ from tests.unit.crdtmesh.crdts.calls import meet, replicas, same_start
 # --- sets: Riak's orswot, Akka's ORSet
 
 
-def test_set_removal_at_one_of_two_disjoint_sets_holds_in_what_was_merged_before() -> None:
+def test_set_removal_in_one_of_two_disjoint_sets_applies_to_an_earlier_merge() -> None:
     a, b, c = replicas("ORSet", 3)
     a.add("bar")
     b.add("baz")

@@ -31,7 +31,7 @@ def test_counter_adds_up_what_comes_from_here_and_from_there() -> None:
 
 
 @pytest.mark.parametrize("amount", [-1, 0.5, "1", True])
-def test_grow_only_counter_takes_no_amount_that_is_no_natural_number(amount: PlainValue) -> None:
+def test_grow_only_counter_accepts_only_natural_numbers(amount: PlainValue) -> None:
     (here,) = replicas("GCounter", 1)
     with pytest.raises(InvalidOperation):
         here.state.apply(Operation("increment", (amount,)))
@@ -50,7 +50,7 @@ def test_counter_goes_below_zero_by_changes_of_either_sign_from_here_and_there()
     assert -3 == meet(here, there)
 
 
-def test_element_that_came_from_there_is_no_news_here_for_a_grow_only_set() -> None:
+def test_adding_a_remote_element_to_a_grow_only_set_has_no_effect() -> None:
     here, there = replicas("GSet")
     here.add("a")
     for element in "abc":
@@ -60,7 +60,7 @@ def test_element_that_came_from_there_is_no_news_here_for_a_grow_only_set() -> N
     assert ("a", "b", "c", "d") == meet(here, there)
 
 
-def test_adding_what_is_in_the_set_is_an_event_which_a_removal_elsewhere_does_not_undo() -> None:
+def test_readding_an_element_survives_a_concurrent_removal() -> None:
     """In Cloudstate this add has no effect, so a concurrent removal wins there."""
     here, there = same_start("ORSet", ("add", ("a",)))
     assert not here.is_without_effect("add", "a")
@@ -68,7 +68,7 @@ def test_adding_what_is_in_the_set_is_an_event_which_a_removal_elsewhere_does_no
     assert ("a",) == meet(here, there)
 
 
-def test_set_removes_what_is_there_and_nothing_for_what_is_not() -> None:
+def test_set_removal_of_an_absent_element_has_no_effect() -> None:
     here, there = same_start("ORSet", ("add", ("a",)), ("add", ("b",)), ("add", ("c",)))
     assert here.is_without_effect("remove", "d")
     here.takes(there.remove("b"), there.add("e"))
@@ -96,7 +96,7 @@ def test_default_clock_is_the_wall_clock_or_just_beyond_the_last_write() -> None
     assert "two" == meet(here, there)
 
 
-def test_reverse_clock_is_the_register_of_the_first_write() -> None:
+def test_reverse_clock_corresponds_to_the_first_write_wins_register() -> None:
     here, there = replicas("FWWRegister")
     here.now_ms, there.now_ms = 1_000, 2_000
     here.set("one")
@@ -105,7 +105,7 @@ def test_reverse_clock_is_the_register_of_the_first_write() -> None:
     assert there.is_without_effect("set", "three")
 
 
-def test_custom_clock_that_runs_back_loses_nothing_that_has_seen_what_it_replaces() -> None:
+def test_backwards_custom_clock_loses_no_causally_later_write() -> None:
     """Cloudstate's CUSTOM clock drops a write with a smaller number. Its AUTO_INCREMENT clock behaves like ours."""
     here, there = replicas("LWWRegister")
     here.now_ms = 1_000_000

@@ -25,7 +25,7 @@ def test_counter_in_a_map_restarts_after_removals_that_saw_nothing_and_all(count
     assert {"a": {counter: 2}} == meet(here, there)
 
 
-def test_set_of_winning_removals_in_a_map_is_empty_and_not_barred_after_its_key_is_removed() -> None:
+def test_remove_wins_set_in_a_map_is_empty_and_usable_after_key_removal() -> None:
     here, there = replicas("ORMap")
     here.update("s", "RWSet", "add", "a")
     here.update("s", "RWSet", "remove", "b")
@@ -52,7 +52,7 @@ def test_map_with_values_of_three_types_is_at_its_bottom_when_cleared() -> None:
     assert here.state.data_type.is_bottom(here.state.delta().store)
 
 
-def test_rights_of_others_do_not_help_and_their_owner_may_spend_them() -> None:
+def test_only_the_owner_of_rights_can_spend_them() -> None:
     a, b = replicas("BoundedCounter")
     a.increment(10)
     a.decrement(6)
@@ -78,7 +78,7 @@ def test_rights_that_were_given_may_be_given_back_and_no_more_than_those() -> No
 # --- Lasp
 
 
-def test_flag_that_disabling_wins_begins_off() -> None:
+def test_disable_wins_flag_starts_off() -> None:
     """Lasp's flag starts on, because it stores only disables. Here a removed key must read like an unused key."""
     here, there = replicas("DWFlag")
     assert here.value is False
@@ -134,7 +134,7 @@ def test_members_of_a_set_unite_and_a_removal_takes_only_what_it_has_seen() -> N
     assert ("a", "b", "c") == meet(a, b)
 
 
-def test_field_of_a_hash_that_one_side_deletes_and_the_other_counts_on_holds_what_was_counted_meanwhile() -> None:
+def test_hash_field_keeps_increments_concurrent_with_its_deletion() -> None:
     a, b = same_start("ORMap", ("update", ("field", "ExactCounter", "increment", 10)))
     a.remove("field")
     b.update("field", "ExactCounter", "increment", 5)
@@ -155,7 +155,7 @@ def test_removal_takes_what_it_has_seen_whatever_the_clocks_say() -> None:
     assert {"k": 2} == meet(a, b)
 
 
-def test_of_a_put_and_a_removal_that_have_not_seen_each_other_the_put_holds() -> None:
+def test_put_wins_over_a_concurrent_removal() -> None:
     """In Roshi, the greater timestamp wins, and the first to arrive wins a tie."""
     a, b = same_start("LWWMap", ("put", ("k", 1)))
     a.now_ms, b.now_ms = 2_000, 1_000

@@ -69,7 +69,7 @@ def test_a_content_within_other_maps_is_written_once_for_all_operations_of_an_up
     assert 2 * (1 + [outer, inner].count("UWMap")) == len(written)
 
 
-def test_removing_other_keys_has_no_content_written_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removing_other_keys_does_not_reencode_a_value(monkeypatch: pytest.MonkeyPatch) -> None:
     def add(key: str, number: int) -> Operation:
         return Operation("update", (key, "UWMap", "update", "l", "ORSet", "add", number))
 
@@ -94,7 +94,7 @@ def test_operations_of_one_update_see_what_the_ones_before_left() -> None:
     assert {"a": {"ORSet": (1,)}} == updated([add("a", 1), Operation("remove", ("a", "LWWRegister"))])
 
 
-def test_an_update_as_a_whole_leaves_what_its_operations_leave_one_by_one() -> None:
+def test_batched_operations_equal_separate_operations() -> None:
     operations = [Operation("update", (f"k{number % 5}", "ORSet", "add", number)) for number in range(40)]
     operations[20:20] = [Operation("remove", ("k1",)), Operation("update", ("k2", "ORSet", "remove", 2))]
     state = State(UW_MAP, ReplicaTable(), replica_id=bytes(16))
@@ -160,7 +160,7 @@ def test_contents_that_many_wrote_at_once_are_joined_without_a_copy_for_each(mon
     assert [] == copied
 
 
-def test_a_state_is_taken_apart_without_a_look_at_all_of_it_for_each_part(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_decomposition_does_not_scan_the_state_for_each_part(monkeypatch: pytest.MonkeyPatch) -> None:
     state = State(OR_SET, ReplicaTable(), replica_id=bytes(16))
     for number in range(256):
         state.apply(Operation("add", (number,)))

@@ -109,7 +109,7 @@ def test_update_that_wins_leaves_one_content_in_place_of_those_it_has_seen() -> 
     assert 1 == len(list(UW_MAP.dots(a.delta().store)))
 
 
-def test_beaten_update_does_not_come_back_with_a_later_one() -> None:
+def test_defeated_update_does_not_return_with_a_later_update() -> None:
     a, b = states(RW_MAP)
     a.apply(add("beaten"))
     b.apply(REMOVE)
@@ -129,7 +129,7 @@ def test_removal_of_an_absent_key_beats_updates_elsewhere() -> None:
     assert {} == a.value
 
 
-def test_update_counts_only_if_it_has_seen_every_removal_that_stands() -> None:
+def test_update_applies_only_if_it_has_seen_every_active_removal() -> None:
     a, b, c = states(RW_MAP, 3)
     a.apply(REMOVE)
     b.apply(REMOVE)
@@ -180,7 +180,7 @@ def test_reset_forgets_removals_and_removes_nothing_it_has_not_seen() -> None:
 
 
 @pytest.mark.parametrize("kind", ["PNCounter", "GCounter", "PNCounterMap", "Vote"])
-def test_update_wins_refuses_sums_at_any_depth_and_says_what_to_take(kind: str) -> None:
+def test_update_wins_refuses_sums_at_any_depth_and_names_an_alternative(kind: str) -> None:
     (a,) = states(UW_MAP, 1)
     for way in ((), ("ORMap", "update", "l"), ("RWMap", "update", "l")):
         with pytest.raises(InvalidOperation, match="take an ExactCounter"):
@@ -188,7 +188,7 @@ def test_update_wins_refuses_sums_at_any_depth_and_says_what_to_take(kind: str) 
     assert not a.context
 
 
-def test_update_wins_refuses_texts_at_any_depth_and_says_what_to_take() -> None:
+def test_update_wins_refuses_texts_at_any_depth_and_names_an_alternative() -> None:
     """A writer that removed the key would reuse the ids of old characters, which a concurrent update can restore.
 
     Each replica would then lose one of the two characters, although nobody removed it.

@@ -15,7 +15,7 @@ def state(name: str, number: int, **settings: HybridClock) -> State[Any]:
     return State(registry.get(name), ReplicaTable(), replica_id=bytes([number]) * 16, **settings)
 
 
-def test_a_clock_that_serves_several_states_makes_no_replicas_differ() -> None:
+def test_clock_shared_by_several_states_causes_no_divergence() -> None:
     a, b = state("LWWRegister", 1, clock=HybridClock(b"\xff" * 16)), state("LWWRegister", 2)
     for each, value in ((a, "a"), (b, "b")):
         each.apply(Operation("set", (value,)), now_ms=1_000)
@@ -54,7 +54,7 @@ def test_an_empty_text_may_be_set_by_a_list_of_arguments() -> None:
 
 @pytest.mark.parametrize("name", ["PNCounter", "GCounter", "BoundedCounter"])
 @pytest.mark.parametrize("sign", [1, -1])
-def test_amounts_of_thousands_of_digits_are_refused_in_words(name: str, sign: int) -> None:
+def test_amounts_with_thousands_of_digits_are_refused_with_a_message(name: str, sign: int) -> None:
     with pytest.raises(InvalidOperation, match="<int>"):
         state(name, 1).apply(Operation("increment", (sign * 10**5_000,)))
 

@@ -75,7 +75,7 @@ def test_node_without_the_type_passes_on_what_it_was_given(data_type: DataType[N
         assert sent == passed_on == reader.encode()
 
 
-def test_parts_of_several_deltas_and_a_removal_within_them_come_together_at_who_knows_the_type() -> None:
+def test_partial_deltas_and_removals_merge_at_a_node_that_knows_the_type() -> None:
     author, relay, reader = (state(OR_MAP, number) for number in (1, 2, 3))
     with known():
         made = [
@@ -94,7 +94,7 @@ def test_parts_of_several_deltas_and_a_removal_within_them_come_together_at_who_
         assert author.encode() == reader.encode()
 
 
-def test_removal_of_one_dot_reaches_into_what_came_as_a_whole() -> None:
+def test_removal_of_one_dot_applies_inside_a_sealed_value() -> None:
     author, relay, reader = (state(OR_MAP, number) for number in (1, 2, 3))
     with known():
         for tag in ("x", "y"):
@@ -173,7 +173,7 @@ def test_histories_by_way_of_a_node_without_the_type_read_as_without_it(data: st
         assert direct == world.join([decode_delta(OR_MAP, part, world.table) for part in parts])
 
 
-def test_sealed_store_without_a_dot_that_it_is_said_to_hold_is_refused_by_who_can_tell() -> None:
+def test_sealed_store_that_lacks_a_claimed_dot_is_refused_where_the_type_is_known() -> None:
     table = ReplicaTable()
     replica = table.intern(b"a" * 16)
     one, two = pack_dot(replica, 1), pack_dot(replica, 2)

@@ -35,7 +35,7 @@ def exchange(a: State[Any], b: State[Any]) -> None:
     assert a == b
 
 
-def test_first_write_decides_and_a_later_one_is_no_event() -> None:
+def test_first_write_wins_and_a_later_write_has_no_effect() -> None:
     a, b = pair(FWW_REGISTER)
     a.apply(Operation("set", ("red",)), now_ms=2)
     b.apply(Operation("set", ("blue",)), now_ms=1)
@@ -51,7 +51,7 @@ def test_stored_none_is_a_first_write() -> None:
 
 
 @pytest.mark.parametrize(("data_type", "least_first"), [(MAX_REGISTER, (1, 2)), (MIN_REGISTER, (2, 1))])
-def test_extreme_of_a_deleted_life_does_not_come_back(data_type: DataType[Any], least_first: tuple[int, int]) -> None:
+def test_extreme_from_before_a_deletion_does_not_return(data_type: DataType[Any], least_first: tuple[int, int]) -> None:
     weaker, stronger = least_first
     a, b = pair(data_type)
     a.apply(Operation("set", (stronger,)))
@@ -65,7 +65,7 @@ def test_extreme_of_a_deleted_life_does_not_come_back(data_type: DataType[Any], 
 
 
 @pytest.mark.parametrize("number", [True, "1", None, (1,), float("nan")])
-def test_extreme_of_what_is_no_number_is_refused(number: Any) -> None:
+def test_extreme_of_a_non_number_is_refused(number: Any) -> None:
     a, _ = pair(MAX_REGISTER)
     with pytest.raises(InvalidOperation):
         a.apply(Operation("set", (number,)))
@@ -80,7 +80,7 @@ def test_equal_int_and_float_read_the_same_in_either_order_of_arrival() -> None:
     assert float is type(a.value) is type(b.value)
 
 
-def test_removal_of_an_unheard_element_wins_over_its_add() -> None:
+def test_removal_of_an_unseen_element_wins_over_its_add() -> None:
     a, b = pair(TWO_PHASE_SET)
     a.apply(Operation("add", ("key",)))
     b.apply(Operation("remove", ("key",)))
@@ -106,7 +106,7 @@ def test_tally_counts_the_members_it_is_given_and_no_others() -> None:
     assert not VOTE.tally(store, a.table, []).is_unanimous
 
 
-def test_spending_beyond_the_own_rights_is_refused_and_names_who_could_give() -> None:
+def test_overspending_is_refused_and_names_replicas_with_rights() -> None:
     a, b = pair(BOUNDED_COUNTER)
     a.apply(Operation("increment", (5,)))
     exchange(a, b)
@@ -200,7 +200,7 @@ def test_one_of_two_concurrent_reclaims_wins_everywhere_and_the_other_owes_what_
     assert {"rights": {A.hex(): -2, B.hex(): 3}, "value": 1} == a.value == b.value
 
 
-def test_of_two_that_took_each_other_for_gone_one_keeps_all_and_can_be_reclaimed() -> None:
+def test_one_of_two_replicas_that_reclaim_each_other_keeps_all_rights() -> None:
     a, b = pair(BOUNDED_COUNTER)
     first, heir = (State(BOUNDED_COUNTER, a.table, replica_id=each * 16) for each in (b"!", b"#"))
     for each in (a, b, first):

@@ -69,7 +69,7 @@ def test_operation_without_effect_takes_no_dot() -> None:
     assert 0 == len(counter.context) + len(items.context) + len(register.context)
 
 
-def test_set_tells_equal_looking_elements_apart() -> None:
+def test_set_distinguishes_elements_that_compare_equal() -> None:
     items = state(OR_SET)
     for element in (True, 1, 1.0, "1"):
         items.apply(Operation("add", (element,)))
@@ -188,7 +188,7 @@ def test_bytes_that_are_refused_change_nothing() -> None:
     assert before == items.encode()
 
 
-def test_delta_since_carries_only_the_news() -> None:
+def test_delta_since_carries_only_new_changes() -> None:
     table = ReplicaTable()
     a, b = state(OR_SET, b"a", table), state(OR_SET, b"b", table)
     a.apply(Operation("add", ("milk",)))

@@ -88,7 +88,7 @@ def test_join_with_a_state_of_another_type_says_so_and_changes_nothing(type_name
 
 
 @pytest.mark.parametrize("what", [None, b"bytes", "text", {"a": 1}])
-def test_join_with_what_is_no_state_says_what_to_call_and_changes_nothing(what: Any) -> None:
+def test_join_with_a_non_state_names_the_right_call_and_changes_nothing(what: Any) -> None:
     held = state("ORSet")
     before = held.encode()
     with pytest.raises(DataTypeMismatch, match="join_encoded takes bytes"):

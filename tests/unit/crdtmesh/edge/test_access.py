@@ -39,7 +39,7 @@ def test_on_loopback_and_unix_sockets_everyone_is_local() -> None:
     assert "local" == entered(guarded(), "crdtmesh.v1.Cluster/Leave", is_local=True)
 
 
-def test_a_token_says_who_it_is() -> None:
+def test_token_identifies_its_client() -> None:
     assert "client/till" == entered(guarded(), authorization=f"Bearer {TOKEN}")
     assert "client/till" == entered(guarded(), authorization=f"bearer  {TOKEN} ")
 
@@ -48,7 +48,7 @@ def test_a_token_says_who_it_is() -> None:
     "authorization",
     ["", TOKEN, f"Basic {TOKEN}", "Bearer ", f"Bearer {TOKEN[:-1]}", f"Bearer {TOKEN}x", "Bearer \udc80"],
 )
-def test_without_a_right_token_there_is_nothing_to_be_had(authorization: str) -> None:
+def test_invalid_token_gets_no_access(authorization: str) -> None:
     access = guarded()
     with pytest.raises(Forbidden) as refused:
         entered(access, authorization=authorization)
@@ -57,12 +57,12 @@ def test_without_a_right_token_there_is_nothing_to_be_had(authorization: str) ->
     assert {"access.refused.unauthenticated": 1} == access.counters()
 
 
-def test_a_token_ends() -> None:
+def test_token_expires() -> None:
     with pytest.raises(Forbidden):
         entered(guarded(expires_s=10), authorization=f"Bearer {TOKEN}")
 
 
-def test_a_certificate_says_who_it_is_if_it_is_of_this_cluster_and_no_node() -> None:
+def test_only_a_client_certificate_of_this_cluster_identifies_a_client() -> None:
     access = Access("home", is_open=False)
     assert "operator/alice" == entered(access, uris=["spiffe://home/operator/alice"])
     for uris in (
@@ -92,7 +92,7 @@ def test_a_certificate_says_who_it_is_if_it_is_of_this_cluster_and_no_node() -> 
         ("operator", "crdtmesh.v1.Something/New", True),
     ],
 )
-def test_the_role_decides(role: str, method: str, may: bool) -> None:
+def test_role_decides_which_methods_are_allowed(role: str, method: str, may: bool) -> None:
     access = guarded(role)
     if may:
         assert f"{role}/till" == entered(access, method, authorization=f"Bearer {TOKEN}")
@@ -136,7 +136,7 @@ def test_policies_limit_calls_and_each_refusal_is_in_the_audit_log(caplog: pytes
     assert {"access.refused.policy": 1} == access.counters()
 
 
-def test_one_client_makes_so_many_requests_and_calls_a_second_and_others_are_not_its_matter() -> None:
+def test_rate_limit_applies_to_each_client_separately() -> None:
     now_s = [0.0]
     entry = TokenEntry(name="till", role="client", hash=hash_of(TOKEN), expires_s=100)
     access = Access(
@@ -177,7 +177,7 @@ def test_the_audit_log_is_bounded(caplog: pytest.LogCaptureFixture) -> None:
     assert 30 > len(caplog.records)
 
 
-def test_tokens_survive_their_file_and_the_file_holds_none(tmp_path: Path) -> None:
+def test_tokens_round_trip_through_a_file_that_holds_no_secret(tmp_path: Path) -> None:
     path = tmp_path / "tokens.json"
     assert {} == read_tokens(path)
     entry = TokenEntry(name="till", role="client", hash=hash_of(TOKEN), expires_s=1)
@@ -191,7 +191,7 @@ def test_tokens_survive_their_file_and_the_file_holds_none(tmp_path: Path) -> No
     "text",
     ["", "{", "[1]", "[{}]", '[{"name":"x","role":"node","hash":"","expires_s":1}]', '[{"name":"x","role":"root"}]'],
 )
-def test_a_file_that_is_no_list_of_tokens_is_refused(tmp_path: Path, text: str) -> None:
+def test_invalid_token_file_is_refused(tmp_path: Path, text: str) -> None:
     path = tmp_path / "tokens.json"
     path.write_text(text)
     path.chmod(0o600)
@@ -212,7 +212,7 @@ def test_a_policy_that_names_a_template_means_its_instances() -> None:
 
 
 @pytest.mark.parametrize(("role", "is_believed"), [("client", False), ("host", True), ("operator", True)])
-def test_only_who_has_actors_speaks_for_them(role: str, is_believed: bool) -> None:
+def test_only_a_host_may_call_as_an_actor(role: str, is_believed: bool) -> None:
     access, joe = guarded(role), ActorAddress("home", "joe")
 
     def run() -> ActorAddress | None:
@@ -222,7 +222,7 @@ def test_only_who_has_actors_speaks_for_them(role: str, is_believed: bool) -> No
     assert (joe if is_believed else None) == contextvars.copy_context().run(run)
 
 
-def test_a_stream_ends_with_the_token_that_let_it_in() -> None:
+def test_stream_ends_when_its_token_does() -> None:
     entry = TokenEntry(name="till", role="client", hash=hash_of(TOKEN), expires_s=100)
     tokens, now_s, ended = {entry.hash: entry}, [10.0], []
     access = Access("home", tokens=lambda: tokens, is_open=False, wall_s=lambda: now_s[0])
@@ -265,7 +265,7 @@ def test_a_ticket_lets_a_page_call_what_it_names_and_nothing_else() -> None:
     assert [True, False, True, False] == contextvars.copy_context().run(calls)
 
 
-def test_an_expired_ticket_is_told_so_and_a_forged_one_what_everybody_is() -> None:
+def test_expired_ticket_gets_its_reason_and_a_forged_ticket_the_generic_error() -> None:
     access, shown = with_ticket("shop/*")
     access._wall_s = lambda: 100.0
     for authorization, words in ((shown, "has expired"), (f"{shown}A", "a ticket or a token of this cluster expected")):
@@ -275,7 +275,7 @@ def test_an_expired_ticket_is_told_so_and_a_forged_one_what_everybody_is() -> No
     assert {"ticket_expired": 1, "unauthenticated": 1} == access.refused
 
 
-def test_policies_hold_for_a_ticket_as_for_who_asked_for_it() -> None:
+def test_policies_apply_to_a_ticket_as_to_its_requester() -> None:
     policy = Policy.parse("no-till", "type: deny\ncallers: client/till")
     for issuer, may in (("client/till", False), ("client/shop", True)):
         access, shown = with_ticket("shop/*", issuer=issuer, policies=Policies([policy]))
@@ -287,7 +287,7 @@ def test_policies_hold_for_a_ticket_as_for_who_asked_for_it() -> None:
         assert may is (contextvars.copy_context().run(refusal) is None)
 
 
-def test_a_page_without_a_ticket_is_nobody_on_this_machine() -> None:
+def test_browser_client_without_a_ticket_is_not_local() -> None:
     with pytest.raises(Forbidden, match="the Origin header") as refused:
         entered(Access("home"), "contract", is_local=True, foreign="Origin")
 

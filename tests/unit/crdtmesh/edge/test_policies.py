@@ -53,7 +53,7 @@ def test_a_policy_says_who_may_call(text: str, is_let: bool) -> None:
     assert is_let is (policies(text).refusal(CALL) is None)
 
 
-def test_what_denies_wins_and_one_that_allows_is_enough() -> None:
+def test_deny_wins_and_one_allow_is_enough() -> None:
     assert policies("type: allow\nactions: add", "type: allow\nactions: remove").refusal(CALL) is None
     assert "denies" in str(policies("type: allow", "type: deny\nactors: joe").refusal(CALL))
     assert "no policy" in str(policies("type: allow\nactions: remove", "type: deny\nactors: robert").refusal(CALL))
@@ -68,7 +68,7 @@ def test_a_call_of_no_actor_has_the_empty_name() -> None:
     "text",
     ["", "actors: joe", "type: maybe", "type: allow\ntype: deny", "type allow", "type: allow\nactor: joe", "\x00: x"],
 )
-def test_what_is_no_policy_is_refused_and_named(text: str) -> None:
+def test_invalid_policy_is_refused_and_named(text: str) -> None:
     with pytest.raises(ConfigError, match="policy x"):
         Policy.parse("x", text)
 
@@ -115,7 +115,7 @@ def test_letters_with_accents_are_equal_however_an_editor_writes_them() -> None:
 
 
 @pytest.mark.parametrize("name", ["tills.policy.txt", "tills.POLICY"])
-def test_a_policy_under_a_name_that_is_passed_over_is_refused(tmp_path: Path, name: str) -> None:
+def test_policy_file_with_an_ignored_name_is_refused(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text("type: deny")
     with pytest.raises(ConfigError, match=r"has to end with \.policy"):
         Policies.load(tmp_path)

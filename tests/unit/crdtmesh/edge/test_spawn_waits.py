@@ -39,7 +39,7 @@ class Engine:
 
 @pytest.mark.stand_in
 @pytest.mark.parametrize(("awaits_host", "looks"), [(True, 3), (False, 0)])
-async def test_instances_wait_for_a_host_that_is_on_its_way_and_for_no_other(
+async def test_instances_wait_only_for_a_starting_host(
     awaits_host: bool, looks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(spawn_api, "HOST_PERIOD_S", 0.0)

@@ -48,7 +48,7 @@ def test_a_clients_certificate_can_not_serve(authority: Authority) -> None:
     assert {ExtendedKeyUsageOID.CLIENT_AUTH} == uses
 
 
-def test_what_a_request_says_of_names_is_ignored(authority: Authority) -> None:
+def test_names_in_a_signing_request_are_ignored(authority: Authority) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     claims = x509.SubjectAlternativeName([x509.UniformResourceIdentifier("spiffe://home/node/hall")])
     request = (
@@ -107,7 +107,7 @@ def test_an_authority_survives_its_files_and_needs_its_own_key(authority: Author
         Authority.load(b"", authority.key)
 
 
-def test_a_server_is_believed_only_under_the_expected_authority(authority: Authority) -> None:
+def test_server_is_trusted_only_under_the_expected_authority(authority: Authority) -> None:
     request = new_request("x").signing_request
     good = authority.sign(request, KITCHEN, now=NOW)
     client = authority.sign(request, Name("home", "client", "kitchen"), now=NOW)
@@ -124,7 +124,7 @@ def test_a_server_is_believed_only_under_the_expected_authority(authority: Autho
             node_behind(der(certificate), authority.certificate, now=when)
 
 
-def test_a_made_file_is_one_that_tls_loads(authority: Authority, tmp_path: Path) -> None:
+def test_generated_file_is_loadable_by_tls(authority: Authority, tmp_path: Path) -> None:
     request = new_request("x")
     now = dt.datetime.now(dt.UTC)
     file = tmp_path / "node.pem"

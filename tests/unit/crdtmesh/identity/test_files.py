@@ -30,7 +30,7 @@ def test_only_the_owner_may_read_what_is_written(tmp_path: Path) -> None:
     assert [path] == list(path.parent.iterdir())
 
 
-def test_a_file_that_is_replaced_is_its_owners_alone_and_its_folder_is_not_made(tmp_path: Path) -> None:
+def test_replaced_file_is_private_and_its_folder_is_not_created(tmp_path: Path) -> None:
     path = tmp_path / "peers.json"
     for old in (path, path.with_suffix(".new")):
         old.touch()
@@ -82,7 +82,7 @@ def test_a_secret_that_others_may_read_is_refused(tmp_path: Path, mode: int) -> 
         read_secret(path)
 
 
-def test_a_file_without_end_is_not_read_whole(tmp_path: Path) -> None:
+def test_endless_file_is_not_read_completely(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     write_secret(path, bytes(files.FILE_SIZE_BYTES_MAX + 1))
 
@@ -101,7 +101,7 @@ def test_lines_are_added_one_by_one(tmp_path: Path) -> None:
     assert 0o600 == stat.S_IMODE(path.stat().st_mode)
 
 
-def test_a_line_for_which_there_is_no_room_spoils_no_other(tmp_path: Path) -> None:
+def test_failed_append_does_not_corrupt_other_lines(tmp_path: Path) -> None:
     path = tmp_path / "list"
     append_line(path, "one")
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)

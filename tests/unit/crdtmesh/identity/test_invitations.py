@@ -57,7 +57,7 @@ def test_a_token_that_a_mail_has_wrapped_is_whole() -> None:
 
 
 @pytest.mark.parametrize("at", range(0, len(TOKEN.encode()), 7))
-def test_a_token_with_a_slip_is_refused(at: int) -> None:
+def test_token_with_a_typo_is_refused(at: int) -> None:
     text = TOKEN.encode()
     other = "A" if text[at] != "A" else "B"
     for spoilt in (text[:at] + other + text[at + 1 :], text[:at], text[:at] + text[at + 1 :]):
@@ -83,7 +83,7 @@ def test_an_invitation_is_good_once(book: InvitationBook) -> None:
         redeem(book)
 
 
-def test_the_use_is_on_disk_before_anybody_is_answered(
+def test_use_is_stored_before_the_response_is_sent(
     book: InvitationBook, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     redeem(book)
@@ -114,7 +114,7 @@ def test_a_slip_is_forgiven(book: InvitationBook) -> None:
     redeem(book)
 
 
-def test_an_invitation_ends(book: InvitationBook) -> None:
+def test_invitation_expires(book: InvitationBook) -> None:
     with pytest.raises(Refused, match="ended"):
         redeem(book, now_s=END_S)
 
@@ -130,7 +130,7 @@ def test_a_name_in_use_is_refused_and_costs_no_use(book: InvitationBook) -> None
     redeem(book)
 
 
-def test_an_invitation_for_a_name_gives_only_that_one_also_again(tmp_path: Path) -> None:
+def test_named_invitation_always_gives_that_name(tmp_path: Path) -> None:
     book = InvitationBook(tmp_path / "invitations.json")
     book.add(number=NUMBER, secret=SECRET, uses=1, expires_s=END_S, name="hall", now_s=NOW_S)
 
@@ -139,7 +139,7 @@ def test_an_invitation_for_a_name_gives_only_that_one_also_again(tmp_path: Path)
     redeem(book, name="hall", is_taken=True)
 
 
-def test_the_book_holds_no_secret_and_is_its_owners(book: InvitationBook, tmp_path: Path) -> None:
+def test_invitation_file_is_private_and_holds_no_secret(book: InvitationBook, tmp_path: Path) -> None:
     path = tmp_path / "invitations.json"
 
     assert SECRET.hex() not in path.read_text()
@@ -155,7 +155,7 @@ def test_open_invitations_are_bounded_and_ended_ones_make_room(book: InvitationB
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", "{}", json.dumps([{"id": "x"}])])
-def test_a_spoilt_book_lets_nobody_in(tmp_path: Path, text: str) -> None:
+def test_corrupt_invitation_file_admits_nobody(tmp_path: Path, text: str) -> None:
     path = tmp_path / "invitations.json"
     path.write_text(text)
     path.chmod(0o600)

@@ -35,7 +35,7 @@ def test_a_keyring_file_of_serf_is_read() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"#", b"AAAA", b"!", b"\xff", b"[1]", b"[", b"[]"])
-def test_what_is_no_key_file_is_refused_without_quoting_it(data: bytes) -> None:
+def test_invalid_key_file_is_refused_without_quoting_it(data: bytes) -> None:
     with pytest.raises(IdentityError) as refused:
         parse_keys(data)
 
@@ -76,5 +76,5 @@ def test_a_full_file_takes_no_more() -> None:
         rotated([bytes([number]) * 32 for number in range(KEYS_MAX)], "add", new_key=TWO)
 
 
-def test_the_digits_of_a_key_tell_keys_apart() -> None:
+def test_key_fingerprints_differ_between_keys() -> None:
     assert 3 == len({key_id(key) for key in (ONE, TWO, THREE)})

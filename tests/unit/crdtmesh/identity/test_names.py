@@ -31,7 +31,7 @@ def test_a_name_survives_its_written_form(role: str) -> None:
         "spiffe://home/node/" + "k" * 129,
     ],
 )
-def test_what_only_looks_like_a_name_is_none(uri: str) -> None:
+def test_malformed_name_is_refused(uri: str) -> None:
     assert parse(uri) is None
 
 

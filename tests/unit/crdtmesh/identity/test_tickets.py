@@ -15,14 +15,14 @@ TICKET = Ticket(("shop/Cart/ann", "shop/stock-?"), frozenset({"call", "read"}), 
 TEXT = sign_ticket(TICKET, KEY)
 
 
-def test_any_node_with_one_of_the_keys_reads_it() -> None:
+def test_any_node_with_one_of_the_keys_reads_a_ticket() -> None:
     assert is_ticket(TEXT)
     assert TICKET == read_ticket(TEXT, (b"newer", KEY), now_s=99.9)
     assert read_ticket(TEXT, (b"newer",), now_s=10.0) is None
     assert read_ticket(TEXT, (), now_s=10.0) is None
 
 
-def test_only_who_has_a_ticket_hears_that_it_has_expired() -> None:
+def test_only_a_genuine_ticket_is_reported_as_expired() -> None:
     with pytest.raises(TicketExpired):
         read_ticket(TEXT, (KEY,), now_s=100.0)
     assert read_ticket(TEXT, (b"newer",), now_s=100.0) is None
@@ -38,7 +38,7 @@ def test_a_ticket_that_no_node_would_accept_because_of_its_size_is_not_issued() 
         sign_ticket(with_patterns("shop/".ljust(80, "ж")), KEY)
 
 
-def test_a_changed_text_is_no_ticket() -> None:
+def test_modified_ticket_is_refused() -> None:
     for at in range(len("crdtmesh-ticket-1."), len(TEXT) - 1):
         other = "A" if TEXT[at] != "A" else "B"
         assert read_ticket(TEXT[:at] + other + TEXT[at + 1 :], (KEY,), now_s=10.0) is None
@@ -57,11 +57,13 @@ def test_a_changed_text_is_no_ticket() -> None:
         ("call", "shop", entry_key("bob", "Cart"), False),
     ],
 )
-def test_it_is_for_the_keys_and_rights_that_it_names(right: Any, system: str, key: str, expected: bool) -> None:
+def test_ticket_covers_only_the_keys_and_rights_that_it_names(
+    right: Any, system: str, key: str, expected: bool
+) -> None:
     assert expected is TICKET.allows(right, system, key)
 
 
-def test_what_the_mesh_keeps_is_for_no_ticket() -> None:
+def test_no_ticket_covers_internal_entries() -> None:
     everything = Ticket(("*/*",), frozenset({"read"}), expires_s=100, issuer="local")
 
     assert everything.allows("read", "shop", "[stock]\n")
@@ -69,7 +71,7 @@ def test_what_the_mesh_keeps_is_for_no_ticket() -> None:
 
 
 @pytest.mark.parametrize("keys", [(), ("shop",), ("/x",), ("shop/",), ("s/" + "x" * 255,), ("shop/*",) * 17])
-def test_patterns_that_are_none_are_refused(keys: tuple[str, ...]) -> None:
+def test_invalid_patterns_are_refused(keys: tuple[str, ...]) -> None:
     with pytest.raises(IdentityError, match="SYSTEM/KEY"):
         Ticket(keys, frozenset({"call"}), expires_s=100, issuer="local")
 

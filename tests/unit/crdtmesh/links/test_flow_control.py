@@ -134,7 +134,7 @@ def test_credit_beyond_any_window_is_a_violation(make_pair: MakePair) -> None:
     assert 1 == pair.acceptor.counters.closed[CloseReason.CREDIT_EXCEEDED]
 
 
-def test_peer_that_reads_nothing_makes_no_list_of_answers_grow(make_pair: MakePair) -> None:
+def test_peer_that_reads_nothing_causes_no_unbounded_queue(make_pair: MakePair) -> None:
     pair = make_pair(window_size_bytes=WINDOW)
     frame = b"".join(ENCODER.batch(Channel.REPAIR, [b"x" * 936] * 60))
     for _ in range(1000):

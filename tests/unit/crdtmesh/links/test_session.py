@@ -170,7 +170,7 @@ def test_unauthenticated_client_may_not_announce_a_frame_above_one_kilobyte() ->
     assert 1 == side.counters.closed[CloseReason.FRAME_TOO_LARGE]
 
 
-def test_peer_that_speaks_tls_to_a_node_without_is_told_apart() -> None:
+def test_tls_peer_of_a_plain_node_is_recognised() -> None:
     side = acceptor()
     side.receive(b"\x16\x03\x01\x02\x00\x01", now_ns=0)
     (closed,) = [event for event in side.take_events() if isinstance(event, Closed)]
@@ -219,7 +219,7 @@ def test_dead_peer_is_noticed_at_the_idle_timeout(make_pair: MakePair) -> None:
     assert (CloseReason.IDLE_TIMEOUT, True) == (closed.reason, closed.was_up)
 
 
-def test_trickle_of_a_large_message_counts_as_life(make_pair: MakePair) -> None:
+def test_partial_large_message_keeps_the_link_alive(make_pair: MakePair) -> None:
     pair = make_pair()
     pair.dialler.send(Channel.REPAIR, b"x" * 1000)
     data = pair.dialler.take_outgoing()
@@ -282,7 +282,7 @@ def test_lost_transport_ends_the_session_once(make_pair: MakePair) -> None:
     assert b"" == pair.dialler.take_outgoing()
 
 
-def test_message_above_the_limit_is_our_callers_mistake(make_pair: MakePair) -> None:
+def test_oversized_message_raises_at_the_caller(make_pair: MakePair) -> None:
     pair = make_pair(message_size_bytes_max=2000)
     with pytest.raises(MessageTooLargeError, match="message_size_bytes_max=2000"):
         pair.dialler.send(Channel.REPAIR, b"x" * 2001)
@@ -291,7 +291,7 @@ def test_message_above_the_limit_is_our_callers_mistake(make_pair: MakePair) -> 
     assert [b"x" * 2000] == pair.messages(pair.acceptor)
 
 
-def test_admitting_what_did_not_ask_is_our_callers_mistake(make_pair: MakePair) -> None:
+def test_admitting_without_a_request_raises_at_the_caller(make_pair: MakePair) -> None:
     pair = make_pair()
     with pytest.raises(LocalProtocolError, match="state admitting"):
         pair.acceptor.admit(now_ns=0)

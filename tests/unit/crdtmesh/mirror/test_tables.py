@@ -41,7 +41,7 @@ def test_instances_of_a_template_are_rows_of_its_table_and_fields_are_columns(da
     assert [{"name": "ann", "total": 0, "items": None, "paid": None}] == rows(database, "cart")
 
 
-def test_named_actors_have_tables_and_all_else_is_told_by_key_and_type(database: sqlite3.Connection) -> None:
+def test_named_actors_have_tables_and_other_entries_are_listed_by_key_and_type(database: sqlite3.Connection) -> None:
     tables = Tables(database)
     tables.put(("shopping", "ORSet"), ("milk", "tea"), is_actor=True)
     tables.put(("visits", "PNCounter"), 7)
@@ -51,7 +51,7 @@ def test_named_actors_have_tables_and_all_else_is_told_by_key_and_type(database:
     assert {("visits", "PNCounter", 7), ("visits", "GCounter", str(10**30))} == found
 
 
-def test_names_that_sql_has_for_itself_or_takes_for_equal_stay_apart(database: sqlite3.Connection) -> None:
+def test_reserved_and_equivalent_sql_names_stay_distinct(database: sqlite3.Connection) -> None:
     tables = Tables(database)
     fields = {"name": 1, "NAME": 2, 'a"b': 3, "select": 4, "more": 5, "": 6}
     for template in ("select", 'a"b', "Entries", "sqlite_master", "Cart", "cart"):
@@ -61,7 +61,7 @@ def test_names_that_sql_has_for_itself_or_takes_for_equal_stay_apart(database: s
     assert ["x", 1, 2, 3, 4, 5, 6] == [*row.values()]
 
 
-def test_fields_beyond_the_columns_of_a_table_are_one_of_json(database: sqlite3.Connection) -> None:
+def test_fields_beyond_the_column_limit_share_one_json_column(database: sqlite3.Connection) -> None:
     tables = Tables(database)
     tables.put((entry_key("x", "votes"), "ORMap"), {f"user{number}": number for number in range(COLUMNS_MAX + 2)})
     (row,) = rows(database, "votes")
@@ -69,7 +69,7 @@ def test_fields_beyond_the_columns_of_a_table_are_one_of_json(database: sqlite3.
     assert 199 == row["user199"]
 
 
-def test_fields_of_a_message_are_called_as_in_its_file_and_numbers_are_numbers(database: sqlite3.Connection) -> None:
+def test_message_fields_keep_their_proto_names_and_numeric_types(database: sqlite3.Connection) -> None:
     tables = Tables(database)
     tables.put((entry_key("x", "fields"), "Opaque"), Field(number=5, type_url="t", kind=Field.TYPE_BOOL))
     tables.put((entry_key("x", "times"), "Opaque"), Timestamp(seconds=1))

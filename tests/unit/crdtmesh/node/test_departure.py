@@ -73,7 +73,7 @@ async def test_nodes_that_stop_at_once_all_stay_on_the_list() -> None:
         ([{"gone": 0}], False, False),
     ],
 )
-async def test_who_takes_its_data_along_waits_until_another_node_has_all_of_it(
+async def test_ephemeral_node_waits_until_another_node_has_all_its_data(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     told: list[dict[str, int]],
@@ -91,7 +91,7 @@ async def test_who_takes_its_data_along_waits_until_another_node_has_all_of_it(
     assert not await departure.handed_over(lacking, [])
 
 
-async def test_what_a_node_has_goes_to_those_that_vote_since_others_may_be_going_too() -> None:
+async def test_departing_node_sends_its_data_to_voters() -> None:
     nodes = engines("a", "b", "c")
     assert ["a", "c"] == [*heirs(voters_at("b", nodes["b"]), ["a", "c"])], "nobody votes yet"
     enlist(nodes["b"], "a")

@@ -16,7 +16,7 @@ def test_a_tag_survives_the_round_trip_and_fits() -> None:
 @pytest.mark.parametrize(
     "tag", [dataclasses.replace(TAG, is_read_only=True), dataclasses.replace(TAG, is_uncounted=True)]
 )
-def test_a_tag_says_when_others_can_not_count_on_the_node(tag: MeshTag) -> None:
+def test_tag_says_when_a_node_is_unreliable_for_its_peers(tag: MeshTag) -> None:
     assert tag == decode(tag.encode())
 
 
@@ -28,7 +28,7 @@ def test_fields_of_a_newer_node_are_skipped() -> None:
     "text",
     ["", "1", "2;c=a;s=00;l=1;g=1", "1;c=a;s=zz;l=1;g=1", "1;c=a;s=00;l=1;g=1", TAG.encode().replace("l=65535", "l=0")],
 )
-def test_foreign_or_damaged_text_is_no_tag(text: str) -> None:
+def test_foreign_or_damaged_tag_is_ignored(text: str) -> None:
     assert decode(text) is None
 
 

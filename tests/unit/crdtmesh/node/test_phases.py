@@ -20,5 +20,5 @@ from crdtmesh.node.phases import ANNOUNCED, DEPARTED, DISK_FAILED, DRAINED, Phas
         ([ANNOUNCED, DEPARTED], Phase.OPEN),
     ],
 )
-def test_neither_a_failed_disk_nor_a_stop_is_ever_taken_back(steps: list[Step], expected: Phase) -> None:
+def test_disk_failure_and_stop_are_irreversible(steps: list[Step], expected: Phase) -> None:
     assert expected is reduce(lambda phase, step: step.get(phase, phase), steps, Phase.STARTING)

@@ -12,7 +12,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh, increment
 from tests.unit.crdtmesh.replication.quorum.test_writes import voting
 
 
-async def test_others_have_their_turns_while_digests_of_many_entries_are_made() -> None:
+async def test_computing_many_digests_does_not_block_the_loop() -> None:
     mesh = Mesh("a")
     for number in range(3_000):
         mesh.update("a", EntryKey("shop", f"{number}", "PNCounter"), increment())

@@ -56,7 +56,7 @@ def test_an_exception_is_a_field_of_its_own_in_json() -> None:
     assert f"sold {FORGED}" == sold["event"]
 
 
-def test_a_caller_that_is_gone_before_its_answer_leaves_no_traceback() -> None:
+def test_caller_that_disconnects_early_causes_no_traceback() -> None:
     stream = io.StringIO()
     stop = logs.configure("info", stream=stream)
     grpcio = logging.getLogger("grpc._cython.cygrpc")
@@ -97,7 +97,7 @@ stop()
         assert 0 == process.wait(60)
 
 
-def test_a_long_field_is_cut() -> None:
+def test_long_field_is_truncated() -> None:
     assert len(_written(as_json=False, member="x" * 10_000)) < 400
 
 
@@ -126,7 +126,7 @@ def test_a_rate_below_one_lets_one_through_now_and_then() -> None:
     assert [True, False] == [limit(), limit()]
 
 
-def test_the_same_thing_is_news_once_a_minute() -> None:
+def test_repeated_message_is_logged_once_a_minute() -> None:
     now = 0.0
     is_news = logs.RepeatFilter(clock=lambda: now)
 

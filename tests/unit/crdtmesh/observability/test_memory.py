@@ -1,7 +1,7 @@
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max, resident_bytes
 
 
-async def test_relief_is_asked_for_while_too_much_is_held_and_not_after() -> None:
+async def test_relief_is_requested_only_while_memory_is_above_the_limit() -> None:
     held = [150, 120, 90]
     asked: list[int] = []
 
@@ -17,5 +17,5 @@ async def test_relief_is_asked_for_while_too_much_is_held_and_not_after() -> Non
     assert 2 == watch.count
 
 
-def test_what_this_process_holds_is_told_and_less_than_the_default_bound() -> None:
+def test_process_memory_is_reported_and_below_the_default_limit() -> None:
     assert 1 << 20 < resident_bytes() < default_bytes_max()

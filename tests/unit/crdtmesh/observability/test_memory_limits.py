@@ -27,7 +27,7 @@ def machine(folder: Path, *, groups: str, mount: str, limits: dict[str, str]) ->
         ({"system.slice/mesh.service/memory.max": "536870912", "system.slice/mesh.service/memory.high": "1048576"}, MB),
     ],
 )
-def test_the_least_limit_of_a_unit_and_its_slices_counts(tmp_path: Path, limits: dict[str, str], expected: int) -> None:
+def test_smallest_limit_of_a_unit_and_its_slices_applies(tmp_path: Path, limits: dict[str, str], expected: int) -> None:
     groups = "0::/system.slice/mesh.service\n"
     assert expected == memory_bytes(machine(tmp_path, groups=groups, mount=V2, limits=limits))
 
@@ -41,7 +41,7 @@ def test_a_container_that_sees_itself_as_the_top_has_its_own_limit(tmp_path: Pat
 @pytest.mark.parametrize(
     ("root", "place"), [("/", "memory/docker/4f/"), ("/docker/4f", "memory/"), ("/docker", "memory/4f/")]
 )
-def test_limits_of_the_first_version_are_read_wherever_they_are_mounted(tmp_path: Path, root: str, place: str) -> None:
+def test_cgroup_v1_limits_are_read_from_any_mount_point(tmp_path: Path, root: str, place: str) -> None:
     groups = "5:cpu,cpuacct:/\n4:memory:/docker/4f\n0::/\n"
     limits = {f"{place}memory.limit_in_bytes": str(128 * MB), "memory/memory.stat": "", "memory.max": "1"}
     if place != "memory/":
@@ -49,5 +49,5 @@ def test_limits_of_the_first_version_are_read_wherever_they_are_mounted(tmp_path
     assert 128 * MB == memory_bytes(machine(tmp_path, groups=groups, mount=V1.format(root=root), limits=limits))
 
 
-def test_without_limits_it_is_what_the_machine_has(tmp_path: Path) -> None:
+def test_limit_defaults_to_the_machine_memory(tmp_path: Path) -> None:
     assert memory_bytes(tmp_path) >= memory_bytes() > 0

@@ -30,7 +30,7 @@ def samples(metrics: Metrics) -> dict[tuple[str, ...], float]:
     }
 
 
-def test_what_is_so_now_is_a_gauge() -> None:
+def test_current_values_are_gauges() -> None:
     found = samples(made())
 
     assert 2 == found["crdtmesh_nodes", "alive"]
@@ -76,7 +76,7 @@ def test_totals_get_a_label_where_they_have_a_reason() -> None:
     assert not any("worst_ms" in name[0] for name in found)
 
 
-def test_requests_are_told_apart_by_closed_sets() -> None:
+def test_request_labels_come_from_closed_sets() -> None:
     metrics = made()
     metrics.observe_request("POST", "/system", 200, 0.003)
     metrics.observe_request("BREW", "unknown", 404, 0.003)
@@ -87,7 +87,7 @@ def test_requests_are_told_apart_by_closed_sets() -> None:
     assert 1 == found[name, "_OTHER", "404", "unknown"]
 
 
-def test_callbacks_are_told_apart_by_their_error() -> None:
+def test_callbacks_are_labelled_by_their_error() -> None:
     metrics = made()
     metrics.observe_callback("ok", 0.5)
     metrics.observe_callback("timeout", 1.5)

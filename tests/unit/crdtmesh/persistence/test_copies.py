@@ -78,7 +78,7 @@ def test_a_copy_can_be_for_another_node(tmp_path: Path) -> None:
     assert [] == rows(target.parent, "b")
 
 
-def test_what_is_there_already_is_left_as_it_is(tmp_path: Path) -> None:
+def test_existing_target_is_left_unchanged(tmp_path: Path) -> None:
     opened = Opened(tmp_path / "a")
     opened.store.close()
     (tmp_path / "x").write_bytes(b"mine")
@@ -87,7 +87,7 @@ def test_what_is_there_already_is_left_as_it_is(tmp_path: Path) -> None:
     assert b"mine" == (tmp_path / "x").read_bytes()
 
 
-def test_a_row_that_rotted_is_not_copied_and_nothing_is_left(tmp_path: Path) -> None:
+def test_corrupt_row_fails_the_copy_and_leaves_no_file(tmp_path: Path) -> None:
     opened = Opened(tmp_path / "a")
     opened.write(*RECORDS)
     opened.store.close()
@@ -113,7 +113,7 @@ def test_a_copy_for_which_there_is_no_room_leaves_nothing(tmp_path: Path) -> Non
     assert [tmp_path / "a"] == list(tmp_path.iterdir())
 
 
-def test_a_store_of_a_newer_version_is_not_guessed_at(tmp_path: Path) -> None:
+def test_store_of_a_newer_version_is_refused(tmp_path: Path) -> None:
     opened = Opened(tmp_path / "a")
     opened.store.close()
     with sqlite3.connect(opened.file) as connection:
@@ -123,7 +123,7 @@ def test_a_store_of_a_newer_version_is_not_guessed_at(tmp_path: Path) -> None:
         copy_store(opened.file, tmp_path / "x", rewritten={})
 
 
-def test_bytes_that_are_no_store_are_refused(tmp_path: Path) -> None:
+def test_file_that_is_not_a_store_is_refused(tmp_path: Path) -> None:
     (tmp_path / "noise").write_bytes(b"noise" * 1000)
     with pytest.raises(CorruptRecord):
         copy_store(tmp_path / "noise", tmp_path / "x", rewritten={})

@@ -36,7 +36,7 @@ def test_a_cleaner_that_looks_through_the_directory_delays_a_start_and_does_not_
     cleaner.join()
 
 
-def test_who_looks_into_a_directory_for_a_moment_keeps_no_node_from_starting(tmp_path: Path) -> None:
+def test_brief_inspection_of_a_directory_does_not_prevent_a_start(tmp_path: Path) -> None:
     looking = lock(tmp_path)
     done = threading.Timer(0.1, looking.release)
     done.start()

@@ -71,7 +71,7 @@ def test_other_format_is_refused_and_nothing_is_touched(
     assert before == contents(tmp_path)
 
 
-def test_first_row_of_a_kind_makes_the_format_one_that_earlier_versions_refuse_by_name(tmp_path: Path) -> None:
+def test_first_row_of_a_new_kind_raises_the_format(tmp_path: Path) -> None:
     path = filled(tmp_path)
     assert 2 == read_meta(path).format_version
     for kind, version in ((b"b", 3), (b"b", 3), (b"p", 4), (b"b", 4), (b"c", 5)):
@@ -236,9 +236,7 @@ def replace(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("harm", [shutil.rmtree, delete_log, move_away, replace])
-def test_nothing_is_completed_that_goes_to_a_file_without_its_name(
-    tmp_path: Path, harm: Callable[[Path], object]
-) -> None:
+def test_write_to_a_deleted_database_file_is_not_completed(tmp_path: Path, harm: Callable[[Path], object]) -> None:
     seen: Seen = []
     store = SqliteStore(options(tmp_path / "data"), lambda seq, error: seen.append((seq, error)))
     store.open()
@@ -254,7 +252,7 @@ def test_limit_below_the_empty_tables_is_refused(tmp_path: Path) -> None:
         options(tmp_path, size_bytes_max=4096)
 
 
-def test_trim_cuts_rows_of_the_groups_that_share_its_transaction(tmp_path: Path) -> None:
+def test_trim_removes_rows_of_groups_in_the_same_transaction(tmp_path: Path) -> None:
     are_queued = threading.Event()
 
     def hold(seq: int, error: str | None) -> None:
@@ -399,13 +397,13 @@ for seq in (1, 2):
 """
 
 
-def test_a_commit_for_which_there_is_no_memory_is_told_as_failed(tmp_path: Path) -> None:
+def test_commit_without_memory_is_reported_as_failed(tmp_path: Path) -> None:
     program = [sys.executable, "-c", OUT_OF_MEMORY, str(tmp_path)]
     ran = subprocess.run(program, check=False, capture_output=True, text=True)
     assert ["(1, 'MemoryError: ')", "(2, 'MemoryError: ')"] == ran.stdout.splitlines(), ran.stderr
 
 
-def test_the_log_gives_back_what_a_long_reader_made_it_grow_by(tmp_path: Path) -> None:
+def test_log_shrinks_again_after_a_long_reader(tmp_path: Path) -> None:
     written = threading.Semaphore(0)
     store = SqliteStore(options(tmp_path), lambda *_: written.release())
     store.open()

@@ -116,7 +116,7 @@ def test_missing_commits_that_the_index_knows_of_stop_the_start_each_time(
     assert rows(crashed) < COMMITS
 
 
-def test_an_index_of_an_older_log_says_nothing(crashed: Path, tmp_path: Path) -> None:
+def test_index_of_an_older_log_is_ignored(crashed: Path, tmp_path: Path) -> None:
     index = (crashed / f"{DATABASE_NAME}-shm").read_bytes()
     assert COMMITS == rows(crashed)  # and closes it, so the next log starts empty
     done: SimpleQueue[int] = SimpleQueue()
@@ -131,7 +131,7 @@ def test_an_index_of_an_older_log_says_nothing(crashed: Path, tmp_path: Path) ->
     assert COMMITS + 1 == rows(tmp_path / "again")
 
 
-def test_an_index_has_nothing_to_say_once_the_database_has_all(crashed: Path) -> None:
+def test_index_is_ignored_once_the_database_is_complete(crashed: Path) -> None:
     connection = sqlite3.connect(crashed / DATABASE_NAME)
     connection.execute("PRAGMA wal_checkpoint(PASSIVE)")
     shutil.copytree(crashed, crashed.with_name("copied"))

@@ -102,7 +102,7 @@ async def test_each_set_is_cleared_by_the_operation_that_it_has(client: Client, 
     assert () == await found.clear()
 
 
-async def test_the_other_types(client: Client) -> None:
+async def test_handles_of_the_remaining_types_apply_their_operations(client: Client) -> None:
     assert assert_type(await client.flag("shops", "open").enable(), bool)
     assert not await client.flag("shops", "open", kind="DWFlag").disable()
     stock = client.counter_map("shops", "stock")
@@ -170,7 +170,7 @@ async def test_the_ttl_of_a_call_overrides_that_of_a_register_handle(client: Cli
     assert [15_000, 3_000] == asked
 
 
-async def test_a_change_without_value_asks_for_none(client: Client, node: Node) -> None:
+async def test_update_without_value_requests_no_value(client: Client, node: Node) -> None:
     seen = client.set("shops", "seen", of=str, without_value=True)
     added: object = await seen.add("milk")
     assert None is added
@@ -178,7 +178,7 @@ async def test_a_change_without_value_asks_for_none(client: Client, node: Node) 
     assert ("milk",) == await seen.get()
 
 
-def test_a_script_gets_values_where_others_wait(node: Node) -> None:
+def test_synchronous_handles_return_values_directly(node: Node) -> None:
     def run(call: Coroutine[Any, Any, R]) -> R:
         try:
             call.send(None)

@@ -40,7 +40,7 @@ def client_of(node: Callable[..., Any]) -> StateClient:
     return StateClient(node)
 
 
-async def test_read_brings_the_tokens_of_all_disks_that_were_written_to() -> None:
+async def test_read_sends_the_tokens_of_all_disks_that_were_written_to() -> None:
     session, a, b = Session(), Node("3-a.1", "3-a.2"), Node("3-b.1", "3-b.2")
     for node in (a, b, a):
         await client_of(node).update("shop", "list", "ORSet", ADD, session=session)
@@ -65,7 +65,7 @@ async def test_token_of_a_parallel_call_is_kept() -> None:
     assert ["3-a.3"] == session.tokens("shop")
 
 
-async def test_read_brings_the_token_of_an_update_of_which_nobody_knows_what_became() -> None:
+async def test_read_sends_the_token_of_an_update_with_an_unknown_outcome() -> None:
     session, node = Session(), Node("3-b.1")
 
     async def unsure(method: str, request: Any, timeout: float | None) -> Any:  # noqa: ASYNC109 - as called

@@ -55,7 +55,7 @@ def test_client_opens_at_its_first_call_and_cannot_be_reopened() -> None:
     client.close()
 
 
-async def test_a_script_with_one_client_after_another_says_nothing_of_its_own(node: Node) -> None:
+async def test_sequential_clients_print_nothing(node: Node) -> None:
     script = """
 import sys
 from crdtmesh.sdk.sync import Client
@@ -71,7 +71,7 @@ Client(sys.argv[1]).spawn("shops", "joe", parent="cart")
     assert ["mary"] * 3 + ["joe"] == [request.actors[0].name for request in node.unary]
 
 
-async def test_a_process_that_was_forked_too_late_is_told_so_at_once(node: Node) -> None:
+async def test_process_forked_too_late_gets_an_error_at_once(node: Node) -> None:
     script = """
 import os, sys
 from crdtmesh.sdk.sync import Client

@@ -48,18 +48,18 @@ Call = Callable[[Any], Any]
         (lambda client: client.ticket("notes/*", read=True, ttl="1h"), "ttl: expected a number of seconds"),
     ],
 )
-async def test_the_argument_is_named(call: Call, said: str) -> None:
+async def test_error_names_the_argument(call: Call, said: str) -> None:
     with pytest.raises(TypeError, match=said):
         await call(Client("127.0.0.1:1"))
 
 
 @pytest.mark.parametrize("address", [9980, None, ["127.0.0.1:9980"]])
-def test_an_address_that_is_no_text_is_answered_with_one(address: Any) -> None:
+def test_non_string_address_gets_an_example(address: Any) -> None:
     with pytest.raises(TypeError, match=r"such as '127\.0\.0\.1:9980'"):
         Client(address)
 
 
-def test_a_level_that_is_a_number_is_answered_with_those_there_are() -> None:
+def test_numeric_level_gets_the_list_of_valid_levels() -> None:
     with pytest.raises(ValueError, match=r"to\(n\).*, 2 found"):
         Client("127.0.0.1:1").state.get("shops", "milk", read=2).send(None)
 

@@ -84,7 +84,7 @@ async def test_a_pipe_is_answered_by_the_other_actor(kit: ActorTestKit) -> None:
     assert ["late"] == await kit.invoke("depot", "anna", "log", "late", parent="order")
 
 
-async def test_failures_are_those_of_a_node(kit: ActorTestKit) -> None:
+async def test_failures_match_those_of_a_node(kit: ActorTestKit) -> None:
     with pytest.raises(UnknownActor):
         await kit.invoke("depot", "nobody", "do")
     with pytest.raises(UnknownAction, match="did you mean 'note'"):

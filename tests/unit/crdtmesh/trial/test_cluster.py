@@ -10,7 +10,7 @@ from pathlib import Path
 from crdtmesh.trial.cluster import TrialNode
 
 
-async def test_a_node_that_somebody_else_has_killed_is_down_and_keeps_no_trial_from_ending(tmp_path: Path) -> None:
+async def test_externally_killed_node_is_down_and_does_not_block_the_end_of_a_trial(tmp_path: Path) -> None:
     node = TrialNode("north", tmp_path, cluster="trial")
     process = node._process = await asyncio.create_subprocess_exec("sleep", "60", start_new_session=True)
     node.condition = "running"

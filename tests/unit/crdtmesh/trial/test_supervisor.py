@@ -19,7 +19,7 @@ from crdtmesh.trial.supervisor import BadRequest, Supervisor
         ({"node": "north", "peer": "north"}, "peer: another node than north expected"),
     ],
 )
-async def test_a_cable_has_two_ends_that_there_are(tmp_path: Path, fields: dict[str, object], told: str) -> None:
+async def test_partition_needs_two_existing_nodes(tmp_path: Path, fields: dict[str, object], told: str) -> None:
     supervisor = Supervisor(tmp_path, 3, random.Random(1))
     with pytest.raises(BadRequest, match=told):
         supervisor._press("cut", fields)

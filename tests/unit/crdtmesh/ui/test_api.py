@@ -56,7 +56,7 @@ async def test_a_call_whose_answer_cannot_be_read_may_have_had_its_effect() -> N
         "increment",
     ],
 )
-async def test_an_operation_of_another_form_is_not_taken_for_one_without_arguments(operation: Any) -> None:
+async def test_malformed_operation_is_not_read_as_one_without_arguments(operation: Any) -> None:
     with pytest.raises(Unusable, match=r"arguments.* expected"):
         await posted("/mesh/v1/state/home/milk", {"type": "PNCounter", "operations": [operation]})
 
@@ -69,7 +69,7 @@ async def test_one_stream_follows_no_more_systems_than_a_mesh_has() -> None:
 
 @pytest.mark.parametrize("path", ["nothing", "state", "status/more", "actors/home/shopping"])
 @pytest.mark.parametrize("method", ["GET", "POST", "DELETE"])
-async def test_a_path_that_there_is_not_is_told_as_json(method: str, path: str) -> None:
+async def test_unknown_path_returns_a_json_error(method: str, path: str) -> None:
     route = api().routes(f"/mesh/v1/{path}")[method]
     reply = await route.serve(make_mocked_request(method, path))
 

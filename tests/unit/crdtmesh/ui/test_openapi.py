@@ -19,7 +19,7 @@ SCHEMAS = tuple(
 TILL = ActorInfo(system="my shop", name="till/1", state_type="", actions=(), nodes=("a",), schemas=SCHEMAS)
 
 
-def test_it_is_valid_and_has_a_path_for_each_action() -> None:
+def test_document_is_valid_and_has_a_path_for_each_action() -> None:
     document = openapi.document([TILL])
 
     validate(document)

@@ -12,7 +12,7 @@ from crdtmesh.ui.server import serving
 
 
 @pytest.mark.parametrize("field", PROXY_FIELDS)
-async def test_who_comes_through_a_proxy_is_not_taken_for_somebody_on_this_machine(field: str) -> None:
+async def test_proxied_client_is_not_treated_as_local(field: str) -> None:
     async with serving(MeshApi({}, Feed({})), 0) as page, aiohttp.ClientSession() as session:
         address = page.replace("/mesh/ui/", "/mesh/v1/")
         async with session.get(address) as own, session.get(address, headers={field: "192.0.2.7"}) as passed_on:

@@ -112,7 +112,7 @@ def test_a_small_batch_is_not_cut() -> None:
     assert [slice(0, 0)] == list(cuts([]))
 
 
-def test_cuts_cover_every_item_once_and_keep_under_the_bounds() -> None:
+def test_batch_splits_cover_every_item_once_within_the_limits() -> None:
     payloads = [bytes(BATCH_SIZE_BYTES_MAX // 3)] * 10 + [b""] * (2 * BATCH_ITEMS_MAX)
 
     parts = [payloads[cut] for cut in cuts(payloads)]

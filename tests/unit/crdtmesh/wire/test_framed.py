@@ -92,7 +92,7 @@ async def test_a_writer_waits_for_a_reader_that_does_not_read(pair: Pair) -> Non
         await writing
 
 
-async def test_writing_to_a_closed_connection_is_left_to_the_reader_to_notice(pair: Pair) -> None:
+async def test_write_to_a_closed_connection_is_detected_by_the_reader(pair: Pair) -> None:
     pair[1].abort()
     async with asyncio.timeout(5):
         assert await pair[0].read() is None
@@ -124,7 +124,7 @@ async def test_messages_are_delivered_in_order_and_wait_for_a_requested_pause(pa
     assert [b"first", b"slow", b"last"] == taken
 
 
-async def test_what_taking_a_message_raises_ends_its_reader_alone(pair: Pair) -> None:
+async def test_exception_in_a_message_handler_ends_only_its_reader(pair: Pair) -> None:
     def take(message: bytes) -> None:
         raise KeyError(message)
 
@@ -138,7 +138,7 @@ async def test_what_taking_a_message_raises_ends_its_reader_alone(pair: Pair) ->
     assert b"next" == await pair[1].read()
 
 
-async def test_what_a_cancelled_reader_was_to_wait_for_is_closed() -> None:
+async def test_cancelled_reader_closes_its_connection() -> None:
     connection = FramedConnection()
     waits: list[Coroutine[Any, Any, None]] = []
 

@@ -13,7 +13,7 @@ def test_level_comes_back_from_the_wire(text: str) -> None:
     assert parse_level(text) == level_from_proto(*level_to_proto(text))
 
 
-def test_nothing_said_is_the_default() -> None:
+def test_unset_level_is_the_default() -> None:
     assert level_from_proto(*level_to_proto(None)) is None
 
 
@@ -29,6 +29,6 @@ def test_nothing_said_is_the_default() -> None:
         (99, {}),
     ],
 )
-def test_level_with_numbers_that_are_not_its_own_is_refused(number: values_pb2.Level, options: dict[str, int]) -> None:
+def test_level_with_foreign_parameters_is_refused(number: values_pb2.Level, options: dict[str, int]) -> None:
     with pytest.raises(LevelInvalid):
         level_from_proto(number, values_pb2.LevelOptions(**options))

@@ -81,7 +81,7 @@ def test_mutable_arguments_are_never_shared() -> None:
     assert {"a": 1} == values.mutations_from_bytes(data)[0].arguments[0]
 
 
-def test_no_operation_is_no_bytes() -> None:
+def test_no_operations_encode_to_no_bytes() -> None:
     assert b"" == values.mutations_to_bytes([])
     assert () == values.mutations_from_bytes(b"")
 
@@ -128,7 +128,7 @@ def test_negative_zero_is_zero() -> None:
     assert 1.0 == math.copysign(1.0, values.data_from_plain(-0.0).number)
 
 
-def test_bytes_that_are_no_mutations_are_refused() -> None:
+def test_invalid_mutation_bytes_are_refused() -> None:
     with pytest.raises(CodecError):
         values.mutations_from_bytes(b"\xff\xff")
 
@@ -163,7 +163,7 @@ def test_counters_within_a_map_may_read_beyond_64_bits() -> None:
 
 
 @pytest.mark.parametrize("value", [(1 << 133), {"k": 1 << 133}, {"k": -(1 << 133)}])
-def test_what_no_counter_can_add_up_to_has_no_form(value: Any) -> None:
+def test_value_beyond_any_counter_sum_cannot_be_encoded(value: Any) -> None:
     with pytest.raises(InvalidValue):
         values.value_from_plain("PNCounterMap", value)
 

@@ -44,7 +44,7 @@ def test_a_flood_costs_bounded_memory_and_a_bounded_number_of_contacts() -> None
     assert 10 * CONTACTS_PER_CALL_MAX >= contacts
 
 
-def test_a_full_book_gives_room_only_for_what_failed_often() -> None:
+def test_full_table_evicts_only_candidates_that_failed_often() -> None:
     candidates = Candidates()
     for number in range(CANDIDATES_MAX):
         assert candidates.offer(endpoint(number), now_ns=0)

@@ -18,7 +18,7 @@ BOTH = adapter("eth0", 2, "10.0.0.5/24", "10.0.1.5/24", "fe80::5/64", "fd00::5/6
 BRIDGED = adapter("veth1", 3, "fe80::7/64")
 
 
-def test_one_address_of_each_family_speaks_for_an_interface() -> None:
+def test_one_address_per_family_represents_an_interface() -> None:
     found = in_use((), [LOOPBACK, BOTH, BRIDGED])
 
     assert {"127.0.0.1": 1, "10.0.0.5": 2, "fd00::5": 2} == found.senders

@@ -9,7 +9,7 @@ from gossip.discovery.static import Seeds
 from gossip.identity import Endpoint
 
 
-async def test_a_name_without_an_address_is_told_each_time_and_logged_once(
+async def test_unresolvable_name_is_reported_each_time_and_logged_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     known: dict[str, str] = {}

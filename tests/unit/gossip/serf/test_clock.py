@@ -24,9 +24,7 @@ def test_a_clock_moves_past_what_it_sees_and_never_back() -> None:
         (TIME_CLAIM_MAX, TIME_MAX, False),
     ],
 )
-def test_a_time_is_believed_within_a_jump_and_below_the_end_of_the_range(
-    ours: int, theirs: int, is_believed: bool
-) -> None:
+def test_time_is_accepted_only_within_the_jump_limit_and_the_range(ours: int, theirs: int, is_believed: bool) -> None:
     clock = LamportClock()
     clock.time = ours
 

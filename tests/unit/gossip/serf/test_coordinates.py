@@ -55,7 +55,7 @@ def body(**fields: object) -> bytes:
         body(Adjustment=1),
     ],
 )
-def test_what_is_no_plausible_coordinate_changes_nothing(payload: bytes) -> None:
+def test_implausible_coordinate_changes_nothing(payload: bytes) -> None:
     vivaldi = Vivaldi(Random(1), members_max=10)
     with pytest.raises(DecodeError) as caught:
         vivaldi.on_ack(PEER, payload, rtt_ns=MILLISECOND)
@@ -75,7 +75,7 @@ def test_two_nodes_learn_the_time_between_them() -> None:
     assert a.own.error < 0.2
 
 
-def test_places_fit_a_network_of_sites() -> None:
+def test_coordinates_fit_a_network_of_sites() -> None:
     rng = Random(3)
     sites = [(rng.uniform(0, 80), rng.uniform(0, 80)) for _ in range(12)]
     nodes = [Vivaldi(Random(number), members_max=100) for number in range(len(sites))]
@@ -107,7 +107,7 @@ def test_longer_round_trips_than_any_probe_waits_for_are_ignored() -> None:
     assert Coordinate() == vivaldi.own
 
 
-def test_places_are_kept_up_to_the_cap() -> None:
+def test_stored_coordinates_are_bounded() -> None:
     vivaldi = Vivaldi(Random(1), members_max=2)
     for name in ("a", "b", "c"):
         vivaldi.on_ack(NodeName(name), PAYLOAD, rtt_ns=MILLISECOND)

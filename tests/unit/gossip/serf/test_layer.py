@@ -72,7 +72,7 @@ def test_an_event_reaches_everybody_once() -> None:
     assert [1] * 5 == [len(world.of(s, UserEvent)) for s in serfs]
 
 
-def test_who_joins_later_is_spared_the_past() -> None:
+def test_late_joiner_receives_no_old_events() -> None:
     world = SerfWorld()
     serfs = world.make(2)
     serfs[0].user_event("old", b"", can_coalesce=False, now_ns=world.now_ns)
@@ -213,7 +213,7 @@ def test_a_query_from_an_unknown_asker_is_not_answered() -> None:
     assert [RejectReason.UNKNOWN_TARGET] * 2 == reasons
 
 
-def test_state_of_the_application_rides_along_with_the_tables() -> None:
+def test_application_state_is_sent_with_the_member_tables() -> None:
     world = SerfWorld()
     a, b = world.make(2)
     a.set_state(lambda: b"extra")
@@ -223,7 +223,7 @@ def test_state_of_the_application_rides_along_with_the_tables() -> None:
     assert UserState(b"extra") in world.of(b, UserState)
 
 
-def test_what_can_never_be_sent_is_refused_at_once() -> None:
+def test_unsendable_message_is_refused_at_once() -> None:
     world = SerfWorld()
     (a,) = world.make(1)
     with pytest.raises(BroadcastTooLarge, match="512"):
@@ -291,7 +291,7 @@ def test_broken_messages_of_the_layer_are_reported_and_change_nothing() -> None:
 
 
 @pytest.mark.parametrize("expression", [r"(a)\1", "(?=a)", "["])
-def test_a_query_with_an_expression_that_is_none_is_reported_and_not_answered(expression: str) -> None:
+def test_query_with_an_invalid_expression_is_reported_and_not_answered(expression: str) -> None:
     world = SerfWorld()
     a, b = world.make(2)
     a.query("q", b"", filters=(filters.by_tag("role", expression),), now_ns=world.now_ns)
@@ -353,7 +353,7 @@ FORGED = [
 
 
 @pytest.mark.parametrize("message", FORGED)
-def test_a_message_of_a_far_time_moves_no_clock_and_goes_no_further(message: Any) -> None:
+def test_message_with_a_far_future_time_moves_no_clock_and_is_not_forwarded(message: Any) -> None:
     world = SerfWorld()
     a, _b = world.make(2)
     world.run(20)
@@ -394,7 +394,7 @@ def test_far_times_inside_a_plausible_state_are_left_out() -> None:
     assert decode_state(a._state()).statuses[NodeName("n2")] < 100
 
 
-def test_who_comes_to_us_does_not_decide_which_events_are_past() -> None:
+def test_inbound_peer_does_not_decide_which_events_are_old() -> None:
     world = SerfWorld()
     a, _b = world.make(2)
     visitor = State(time=900, event_time=900, query_time=900, statuses={}, left=(), events=())

@@ -38,7 +38,7 @@ def test_acknowledged_calls_in_the_order_of_their_answers_break_nothing() -> Non
     assert set() == told.broken()
 
 
-def test_acknowledged_call_that_is_gone_is_seen_unless_a_majority_of_disks_is_gone_too() -> None:
+def test_lost_acknowledged_call_is_detected_unless_most_disks_were_lost() -> None:
     told = Told()
     told.tell(Kind.ADD, "a")
     assert {"acknowledged_once"} == told.broken()
@@ -59,14 +59,14 @@ def test_refused_call_with_an_effect_and_a_call_done_twice_are_seen() -> None:
     assert {"acknowledged_once"} == told.broken()
 
 
-def test_one_place_for_two_calls_is_seen() -> None:
+def test_two_calls_at_one_position_are_detected() -> None:
     told = Told("a", "b")
     told.tell(Kind.ADD, "a", 1)
     told.tell(Kind.ADD, "b", 1)
     assert {"one_order"} == told.broken()
 
 
-def test_places_against_real_time_are_seen_and_those_of_calls_at_one_time_are_free() -> None:
+def test_order_against_real_time_is_detected_unless_calls_overlap() -> None:
     told = Told("b", "a")
     told.tell(Kind.ADD, "a", 2)
     late = told.tell(Kind.ADD, "b", 1)
@@ -137,7 +137,7 @@ def test_seat_that_changes_hands_in_order_breaks_nothing() -> None:
     assert set() == told.broken()
 
 
-def test_seat_that_two_took_from_one_is_seen() -> None:
+def test_seat_taken_twice_from_one_holder_is_detected() -> None:
     told = Told("b")
     told.tell(Kind.SWAP, "a", (True, "a"))
     told.tell(Kind.SWAP, "b", (True, "b"))
@@ -160,7 +160,7 @@ def test_repeat_under_an_id_whose_time_is_over_may_find_a_later_value() -> None:
     assert set() == told.broken()
 
 
-def test_look_that_shows_what_stood_there_before_is_seen() -> None:
+def test_stale_register_read_is_detected() -> None:
     told = Told("b")
     told.tell(Kind.SWAP, "a", (True, "a"))
     told.tell(Kind.SWAP, "b", (True, "b"), expected="a")

@@ -5,7 +5,7 @@ import pytest
 from simulations.blackbox.promises import ALL, PROMISES, chosen
 
 
-def test_runs_check_what_is_checked_unless_they_are_told() -> None:
+def test_runs_check_the_default_guarantees_unless_others_are_selected() -> None:
     assert tuple(promise.name for promise in PROMISES if promise.is_checked) == chosen("")
     assert len(PROMISES) == len(chosen(ALL))
     assert ("one_order", "later_is_made") == chosen("one_order, later_is_made")

@@ -92,7 +92,7 @@ def test_unknown_update_may_be_lost() -> None:
     assert [] == checkers.no_lost_update(history, [final({})])
 
 
-def test_promise_ends_with_the_disk_that_it_was_made_on_and_not_with_another() -> None:
+def test_guarantee_ends_only_with_the_disk_that_it_was_made_on() -> None:
     history = History([call(COUNTER, increment(1), dot=(A, 1), at=5)], wipes=[("n1", 9)])
     assert [] == checkers.no_lost_update(history, [final({})])
     for wipe in (("n2", 9), ("n1", 3)):
@@ -180,7 +180,7 @@ def test_removal_without_event_promises_that_what_it_saw_is_gone() -> None:
     assert checkers.meaning(history, [final({SET: ("x",)}, {A: 1})])
 
 
-def test_element_that_nobody_added_is_an_invention() -> None:
+def test_element_that_nobody_added_is_detected() -> None:
     assert checkers.meaning(History([call(SET, add("x"), dot=(A, 1))]), [final({SET: ("x", "y")}, {A: 1})])
 
 
@@ -280,12 +280,12 @@ def test_level_holds_against_as_many_lost_disks_as_it_counted_less_one() -> None
     assert checkers.no_lost_update(history, [final({})])
 
 
-def test_alarms_that_only_a_lie_explains_fail_a_run() -> None:
+def test_alarms_that_imply_forged_data_fail_a_run() -> None:
     assert [] == checkers.unexpected_alarms({"alarm.clock_drift": 3})
     assert checkers.unexpected_alarms({"alarm.audit_mismatch": 1})
 
 
-def test_peace_knows_no_doubt_and_nothing_unknown() -> None:
+def test_run_without_faults_has_no_suspicion_and_no_unknown_outcome() -> None:
     fine = call(UP, increment(1), dot=(A, 1))
     own = call(UP, increment(1), outcome=Outcome.FAILED)
     own.reason = "HANDLER_ERROR: drawn"
@@ -297,7 +297,7 @@ def test_peace_knows_no_doubt_and_nothing_unknown() -> None:
 EXPIRING = EntryKey("shop", "expiring-0", "ORSet")
 
 
-def test_what_was_to_live_long_must_be_there() -> None:
+def test_entry_with_a_long_ttl_must_be_present() -> None:
     calls = [call(EXPIRING, add("a"), dot=(A, 1), ttl_ms=TTL_LONG_MS), call(EXPIRING, add("b"), dot=(A, 2), ttl_ms=1)]
     history = History(calls=calls, ended_ns=60_000_000_000)
     assert [] == checkers.expiry(history, [final({EXPIRING: ("a",)})])
@@ -332,7 +332,7 @@ def test_an_update_that_did_not_wait_may_be_lost_when_no_node_is_left_that_has_i
     assert not history.promised(made)
 
 
-def test_an_update_that_had_the_time_to_be_written_is_owed_after_any_crash() -> None:
+def test_deferred_update_is_guaranteed_once_it_had_time_to_be_written() -> None:
     made = call(BRIEF, add("a"), dot=(A, 1), at=1)
     history = History(calls=[made])
     history.crashed([{}], lambda key: 100, now_ns=60 * SECOND)
@@ -341,7 +341,7 @@ def test_an_update_that_had_the_time_to_be_written_is_owed_after_any_crash() -> 
     assert not history.promised(made)
 
 
-def test_an_update_that_waited_for_the_disk_is_owed_after_any_crash() -> None:
+def test_synced_update_is_guaranteed_after_any_crash() -> None:
     made = call(SET, add("a"), dot=(A, 1))
     history = History(calls=[made])
     history.crashed([{}], lambda key: 0, now_ns=1)

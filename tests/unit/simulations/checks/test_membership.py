@@ -22,7 +22,7 @@ def concluded(*steps: tuple[str, MemberChange, int, int | None]) -> History:
     return History(conclusions=[Conclusion(node, "n9", *rest) for node, *rest in steps])
 
 
-def test_death_at_a_doubted_incarnation_is_believed_by_all() -> None:
+def test_death_at_a_suspected_incarnation_is_accepted() -> None:
     history = concluded(("n1", JOINED, 4, None), ("n1", SUSPECTED, 4, 4), ("n2", DIED, 4, 4), ("n1", DIED, 4, 4))
     assert [] == check_members(history)
 
@@ -34,7 +34,7 @@ def test_death_after_a_refutation_that_nobody_doubts_is_refused() -> None:
     assert [] == death_follows_doubt(again)
 
 
-def test_life_needs_a_higher_incarnation_than_the_doubt() -> None:
+def test_alive_needs_a_higher_incarnation_than_the_suspicion() -> None:
     assert [] == life_is_newer(concluded(("n1", JOINED, 0, None), ("n1", REFUTED, 5, 4), ("n1", JOINED, 6, 5)))
     assert 1 == len(life_is_newer(concluded(("n1", REFUTED, 4, 4))))
     assert 1 == len(life_is_newer(concluded(("n1", JOINED, 4, 4))))

@@ -37,12 +37,12 @@ def problem(name: str, value: PlainValue, *calls: Call, lost: Sequence[Call] = (
     return SPECIFICATIONS[name](deeds_of(calls, lambda call: call not in lost), value)
 
 
-def test_every_registered_type_is_written_to_and_has_a_meaning() -> None:
+def test_every_registered_type_has_a_workload_and_a_specification() -> None:
     assert set(registry.names()) == set(MIXES) == set(SPECIFICATIONS)
 
 
 @pytest.mark.parametrize("name", sorted(MIXES))
-def test_meaning_of_one_writer_is_what_the_type_reads(name: str) -> None:
+def test_specification_matches_the_type_for_a_single_writer(name: str) -> None:
     rng = random.Random(name)
     state = State(registry.get(name), ReplicaTable(), replica_id=A)
     calls: list[Call] = []

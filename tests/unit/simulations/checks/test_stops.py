@@ -29,7 +29,7 @@ def test_a_stop_waits_for_the_calls_before_it() -> None:
     assert [] == check_in_peace(History(calls=[replace(CALL, invoked_ns=3)], stops=[early]))
 
 
-def test_a_call_that_later_ones_overtake_was_forgotten() -> None:
+def test_call_overtaken_by_later_calls_is_reported_as_lost() -> None:
     late = replace(CALL, outcome=Outcome.FAILED, reason="TIMEOUT: too late")
     later = replace(CALL, number=1, invoked_ns=5, completed_ns=9)
     assert 1 == len(check_in_peace(History(calls=[late, later])))

@@ -30,7 +30,7 @@ def broken(book: FlowHistory, finals: Finals = KEPT, history: History | None = N
     return {failure.partition(":")[0] for failure in failures}
 
 
-def test_an_errand_that_went_well_breaks_nothing() -> None:
+def test_successful_workflow_breaks_no_guarantee() -> None:
     steps = [BEGUN, step(Part.EFFECT, 2), step(Part.EFFECT, 3, index=1), step(Part.HEAR, 4), step(Part.FINISH, 5)]
     book = FlowHistory([errand(way=Way.FORWARD, answer=[0], is_told=True, effects=2)], steps)
     assert set() == broken(book)
@@ -40,7 +40,7 @@ def test_an_errand_that_went_well_breaks_nothing() -> None:
     "parts",
     [[(Part.HEAR, 0), (Part.EFFECT, 0)], [(Part.EFFECT, 1), (Part.EFFECT, 0)], [(Part.FINISH, 0), (Part.HEAR, 0)]],
 )
-def test_another_order_is_seen(parts: list[tuple[Part, int]]) -> None:
+def test_wrong_order_is_detected(parts: list[tuple[Part, int]]) -> None:
     steps = [BEGUN, *(step(part, 2 + at, index=index) for at, (part, index) in enumerate(parts))]
     assert {"in_order"} == broken(FlowHistory([errand()], steps))
 
@@ -50,7 +50,7 @@ def test_order_is_not_asked_of_an_actor_that_moved() -> None:
     assert set() == broken(FlowHistory([errand()], steps))
 
 
-def test_a_message_twice_and_an_endless_circle_are_seen() -> None:
+def test_duplicate_message_and_endless_cycle_are_detected() -> None:
     assert {"done_once"} == broken(FlowHistory([errand()], [BEGUN, *[step(Part.RECEIVE, 2, actor=PAGE.name)] * 2]))
     lost = errand(way=Way.RING, outcome=Outcome.UNKNOWN)
     assert set() == broken(FlowHistory([lost], [BEGUN, *[step(Part.AGAIN, 2)] * HOPS_MAX]))
@@ -63,7 +63,7 @@ def test_what_a_failed_turn_asked_for_is_not_done() -> None:
     assert {"only_of_what_happened"} == broken(FlowHistory([failed], [BEGUN, step(Part.EFFECT, 2)]), {})
 
 
-def test_not_applied_is_a_lie_when_the_first_turn_had_its_effect() -> None:
+def test_not_applied_is_wrong_if_the_first_turn_took_effect() -> None:
     refused = errand(outcome=Outcome.FAILED)
     assert {"only_of_what_happened"} == broken(FlowHistory([refused], [BEGUN]))
     assert set() == broken(FlowHistory([errand(outcome=Outcome.UNKNOWN)], [BEGUN]))
@@ -85,14 +85,14 @@ def listening(*heard: Heard, node: str = "n1", opened_ns: int = 0) -> Subscripti
     return Subscription(ear=0, node=node, opened_ns=opened_ns, heard=list(heard))
 
 
-def test_a_client_hears_what_was_broadcast_at_its_node() -> None:
+def test_client_receives_the_broadcasts_at_its_node() -> None:
     told, message = errand(is_told=True), Heard(0, CLERK.name, 0)
     assert set() == broken(FlowHistory([told], [BEGUN], [listening(message)]))
     assert {"heard_at_home"} == broken(FlowHistory([told], [BEGUN], [listening()]))
     assert set() == broken(FlowHistory([told], [BEGUN], [listening(opened_ns=2), listening(node="n2")]))
 
 
-def test_a_client_hears_nothing_twice_and_nothing_that_nobody_said() -> None:
+def test_client_receives_no_duplicate_or_invented_message() -> None:
     message = Heard(0, CLERK.name, 0)
     assert {"heard_as_sent"} == broken(FlowHistory([errand(is_told=True)], [BEGUN], [listening(message, message)]))
     assert {"heard_as_sent"} == broken(FlowHistory([errand()], [BEGUN], [listening(message)]))

@@ -27,7 +27,7 @@ def test_note_becomes_an_object_with_named_fields() -> None:
 @pytest.mark.parametrize(
     ("data", "word"), [(b"\x00abc", "ping"), (b"\x0c\x01\x02\x03\x04\x02x", "ack"), (b"", "noise"), (b"\xff", "noise")]
 )
-def test_bytes_of_a_packet_become_size_digest_and_a_word(data: bytes, word: str) -> None:
+def test_packet_bytes_become_size_digest_and_kind(data: bytes, word: str) -> None:
     line = as_fields(Note(0, "datagram", ("n1", "n2", data)))
     assert (len(data), word, 12) == (line["size"], line["what"], len(line["digest"]))
 

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 from simulations.runs.pace import _area, pace_command
 
 
-def test_pace_is_told_with_what_takes_the_time() -> None:
+def test_pace_report_names_what_takes_the_time() -> None:
     outcome = CliRunner().invoke(pace_command, ["--seconds", "1", "--runs", "1", "--json"])
     told = json.loads(outcome.stdout.splitlines()[-1])
     assert (5, 1, True) == (told["nodes"], len(told["paces"]), told["virtual_seconds_per_core_second"] > 0)

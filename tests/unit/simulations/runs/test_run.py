@@ -11,7 +11,7 @@ REFUSED = "raised: n2: StreamError('actor shop/flag-1: a set expected, as node n
 
 
 @pytest.mark.parametrize("failure", ["liveness: not well within 60 s of the heal: a call is not answered", REFUSED])
-def test_forged_bits_excuse_that_peace_does_not_come_and_that_hosts_are_refused(failure: str) -> None:
+def test_forged_bits_excuse_missing_convergence_and_refused_hosts(failure: str) -> None:
     assert may_be_forged(failure)
 
 

@@ -25,7 +25,7 @@ def test_runs_in_progress_at_an_interrupt_end_and_count(monkeypatch: pytest.Monk
         next(runs)
 
 
-def test_no_run_begins_after_a_no() -> None:
+def test_no_run_starts_after_a_refusal() -> None:
     answers = iter([True, True, False])
     runs = run_seeds(range(1, 100), SHORT, jobs=1, may_begin=lambda: next(answers))
     assert [1, 2] == [result.seed for result in runs]

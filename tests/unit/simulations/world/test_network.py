@@ -81,7 +81,7 @@ def test_path_under_two_cuts_opens_after_both() -> None:
     assert bench.network.is_open("a", "b")
 
 
-def test_watchers_hear_of_each_change_once() -> None:
+def test_watchers_are_notified_of_each_change_once() -> None:
     bench = Bench()
     heard: list[tuple[tuple[str, str], bool]] = []
     bench.network.watch(lambda path, is_open: heard.append((path, is_open)))

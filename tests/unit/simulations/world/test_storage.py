@@ -36,7 +36,7 @@ def row(number: int) -> list[Record]:
     return [LogRecord(bytes([number]))]
 
 
-def test_nothing_is_told_before_the_sync() -> None:
+def test_nothing_is_acknowledged_before_the_sync() -> None:
     bench = Bench(shape=DiskShape(sync_ns_min=MILLISECOND_NS, sync_ns_max=MILLISECOND_NS))
     bench.store().write(1, row(1))
     bench.scheduler.run_until(MILLISECOND_NS - 1)
@@ -45,7 +45,7 @@ def test_nothing_is_told_before_the_sync() -> None:
     assert [(1, None)] == bench.told
 
 
-def test_what_was_told_survives_a_crash_and_what_was_queued_does_not() -> None:
+def test_acknowledged_writes_survive_a_crash_and_queued_writes_do_not() -> None:
     for seed in range(20):
         bench = Bench(seed=seed)
         store = bench.store()

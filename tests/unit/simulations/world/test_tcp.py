@@ -117,7 +117,7 @@ def test_dial_is_refused_where_nobody_listens_and_waits_during_a_partition() -> 
     assert ["ConnectionRefusedError", "connected"] == bench.outcome
 
 
-def test_cut_delays_bytes_and_breaks_nothing() -> None:
+def test_partition_delays_bytes_without_breaking_the_connection() -> None:
     bench = Bench()
     bench.connect()
     bench.a.transport.write(b"000")
@@ -131,7 +131,7 @@ def test_cut_delays_bytes_and_breaks_nothing() -> None:
     assert ["made", *numbered(3)] == bench.b.seen
 
 
-def test_close_ends_both_sides_behind_what_was_written() -> None:
+def test_close_ends_both_sides_after_the_written_bytes() -> None:
     bench = Bench()
     bench.connect()
     bench.a.transport.write(b"last")
@@ -164,7 +164,7 @@ def test_death_during_a_partition_is_noticed_by_the_first_bytes_after_it() -> No
     assert ["made", "reset"] == bench.a.seen
 
 
-def test_reader_that_stands_still_stops_its_writer() -> None:
+def test_stalled_reader_blocks_its_writer() -> None:
     bench = Bench()
     bench.connect()
     bench.loops["b"].stop_for(10 * SECOND_NS)
@@ -176,7 +176,7 @@ def test_reader_that_stands_still_stops_its_writer() -> None:
     assert ["made", "pause", "resume"] == bench.a.seen
 
 
-def test_narrow_line_takes_its_time() -> None:
+def test_slow_link_delays_the_transfer() -> None:
     bench = Bench(PathShape(bytes_per_s=1000))
     bench.connect()
     bench.a.transport.write(b"." * 10_000)

@@ -69,7 +69,7 @@ def test_nothing_is_overwritten(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("cut_before", [0, 1, 2, 3])
-def test_a_cluster_whose_making_was_cut_short_is_made_by_the_same_command(
+def test_interrupted_cluster_creation_is_completed_by_the_same_command(
     machine: Machine, monkeypatch: pytest.MonkeyPatch, cut_before: int
 ) -> None:
     written: list[Path] = []
@@ -92,7 +92,7 @@ def test_a_cluster_whose_making_was_cut_short_is_made_by_the_same_command(
     machine.json("certs", "issue", "kitchen")
 
 
-def test_a_key_that_is_none_of_an_authority_is_named(machine: Machine) -> None:
+def test_key_that_belongs_to_no_authority_is_named(machine: Machine) -> None:
     write_secret(machine.folder / "authority.key", b"a shopping list")
     assert "private key in PEM expected" in machine.refused("certs", "init")
 
@@ -123,7 +123,7 @@ def test_only_the_machine_with_the_authoritys_key_issues_and_only_for_its_cluste
     assert "of cluster 'home'" in machine.refused("certs", "issue", "kitchen", "--cluster", "work")
 
 
-def test_a_name_that_is_none_is_refused(machine: Machine) -> None:
+def test_invalid_name_is_refused(machine: Machine) -> None:
     machine.json("certs", "init")
     ran = machine.run("certs", "issue", "../kitchen")
 
@@ -148,7 +148,7 @@ def test_a_rotation_goes_from_one_node_to_the_next(tmp_path: Path) -> None:
         assert added[1:] == machine.json("keys", "rotate", "remove")["keys"] == machine.json("keys", "list")["keys"]
 
 
-def test_commands_that_change_the_tokens_at_once_undo_nothing_of_each_other(machine: Machine) -> None:
+def test_concurrent_token_commands_do_not_overwrite_each_other(machine: Machine) -> None:
     def run(command: Any, name: str, **options: Any) -> None:
         command.callback(name=name, output="json", identity_dir=machine.folder, **options)
 
@@ -162,7 +162,7 @@ def test_commands_that_change_the_tokens_at_once_undo_nothing_of_each_other(mach
     assert new == sorted(entry.name for entry in read_tokens(machine.folder / "tokens.json").values())
 
 
-def test_a_token_is_not_used_up_where_its_fruits_can_not_be_kept(
+def test_token_is_not_consumed_if_its_result_cannot_be_stored(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def redeem(*_: Any) -> None:

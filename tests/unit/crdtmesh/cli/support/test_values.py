@@ -30,7 +30,7 @@ from crdtmesh.errors import ConfigError
         ("\ufeffmilk", "milk"),
     ],
 )
-def test_what_is_no_json_is_a_text(text: str, value: object) -> None:
+def test_argument_that_is_not_json_is_text(text: str, value: object) -> None:
     assert value == typed(text)
     assert type(value) is type(typed(text))
 
@@ -38,7 +38,7 @@ def test_what_is_no_json_is_a_text(text: str, value: object) -> None:
 @pytest.mark.parametrize(
     "text", ['{"a": 1', "[milk]", '"milk', "", "  ", "\u201cmilk\u201d", "'milk'", "9" * 5_000, "[" * 20_000]
 )
-def test_what_was_meant_as_json_is_told_what_is_wrong(text: str) -> None:
+def test_malformed_json_gets_an_explanation(text: str) -> None:
     with pytest.raises(ConfigError, match="expected JSON"):
         typed(text)
 

@@ -46,13 +46,13 @@ def test_poisoned_key_stays_writable_and_keeps_its_poison() -> None:
     assert 5 == clock.stamp(now_ms=5).physical_ms
 
 
-def test_write_over_a_stamp_within_the_guard_takes_the_clock_along() -> None:
+def test_write_over_a_stamp_within_the_drift_guard_advances_the_clock() -> None:
     clock = HybridClock(A)
     over = clock.stamp(now_ms=5, after=Stamp(9 << 16, B))
     assert over < clock.stamp(now_ms=5)
 
 
-def test_time_at_the_top_stays_there() -> None:
+def test_time_saturates_at_its_maximum() -> None:
     assert TIME_MAX == HybridClock(A).stamp(now_ms=5, after=Stamp(TIME_MAX, B)).time
     assert TIME_MAX == HybridClock(A).stamp(now_ms=1 << 60).time
 

@@ -81,6 +81,6 @@ def test_context_shows_its_intervals() -> None:
 @pytest.mark.parametrize(
     ("first", "last"), [(pack_dot(1, 2), pack_dot(1, 1)), (pack_dot(1, 1), pack_dot(2, 1)), (1 << 44, (1 << 44) + 1)]
 )
-def test_run_that_is_none_is_refused(first: int, last: int) -> None:
+def test_invalid_dot_range_is_refused(first: int, last: int) -> None:
     with pytest.raises(ValueError, match="not a run"):
         CausalContext(ReplicaTable()).add_run(first, last)

@@ -10,7 +10,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.errors import CodecError, InvalidValue
 
 
-def test_values_that_python_holds_equal_are_four_values() -> None:
+def test_values_that_python_considers_equal_stay_distinct() -> None:
     assert 4 == len({values.encode(value) for value in (True, 1, 1.0, "1")})
 
 
@@ -35,7 +35,7 @@ def test_list_and_tuple_are_one_value() -> None:
     assert values.encode([1, (2,)]) == values.encode((1, [2]))
 
 
-def test_what_looks_like_the_parts_of_a_container_is_not_the_container() -> None:
+def test_parts_of_a_container_differ_from_the_container() -> None:
     assert values.encode([]) != values.encode({})
     assert values.encode(["a", 1]) != values.encode({"a": 1})
 

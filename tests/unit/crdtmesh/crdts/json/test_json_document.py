@@ -55,7 +55,7 @@ def meet(*documents: Document) -> Any:
 # --- alone
 
 
-def test_set_makes_the_objects_on_the_way() -> None:
+def test_set_creates_missing_parent_objects() -> None:
     (doc,) = replicas(1)
     doc.set(["a", "b", "c"], 1)
     assert {"a": {"b": {"c": 1}}} == doc.value
@@ -191,7 +191,7 @@ def test_field_set_below_an_object_that_is_deleted_survives_alone() -> None:
     assert {"k": {"new": 3}} == meet(a, b)
 
 
-def test_of_concurrent_scalars_one_is_read_and_all_are_kept() -> None:
+def test_one_concurrent_scalar_is_read_and_all_are_kept() -> None:
     a, b = replicas(2, {"k": 0})
     a.set(["k"], "a")
     b.set(["k"], "b")
@@ -216,7 +216,7 @@ def test_shapes_written_concurrently_coexist_and_the_object_is_read_first() -> N
 
 
 @pytest.mark.parametrize("index", [0, None], ids=["backwards", "forwards"])
-def test_elements_that_two_replicas_insert_in_a_row_do_not_mix(index: int | None) -> None:
+def test_consecutive_inserts_of_two_replicas_do_not_interleave(index: int | None) -> None:
     a, b = replicas(2, {"l": []})
     for number in range(10):
         for doc, name in ((a, "a"), (b, "b")):
@@ -239,7 +239,7 @@ def test_elements_of_replicas_whose_ids_begin_alike_do_not_mix(index: int | None
 
 
 @pytest.mark.parametrize("index", [0, -1], ids=["at the start", "at the end"])
-def test_two_may_insert_in_turn_for_as_long_as_they_like(index: int) -> None:
+def test_two_replicas_can_alternate_inserts_indefinitely(index: int) -> None:
     documents = replicas(2, {"l": []})
     for number in range(400):
         writer, reader = documents[number % 2], documents[1 - number % 2]
@@ -262,14 +262,14 @@ def test_element_deleted_by_one_and_moved_by_another_is_deleted() -> None:
     assert {"l": (2, 3)} == meet(a, b)
 
 
-def test_element_changed_by_one_and_moved_by_another_is_both() -> None:
+def test_concurrent_change_and_move_of_an_element_both_apply() -> None:
     a, b = replicas(2, {"l": [{"x": 1}, 2, 3]})
     a.set(["l", 0, "x"], 9)
     b.move(["l"], 0, 2)
     assert {"l": (2, 3, {"x": 9})} == meet(a, b)
 
 
-def test_of_concurrent_moves_the_greatest_place_holds_and_nothing_is_doubled() -> None:
+def test_greatest_position_wins_concurrent_moves_without_duplicates() -> None:
     a, b = replicas(2, {"l": ["x", 1, 2, 3]})
     a.move(["l"], 0, 1)
     b.move(["l"], 0, 3)

@@ -36,7 +36,7 @@ def test_hundred_thousand_inserts_at_one_end_take_few_bytes(forwards: bool) -> N
     assert 9 == len(position)
 
 
-def test_random_inserts_of_two_replicas_take_bytes_by_the_logarithm() -> None:
+def test_random_inserts_need_logarithmic_position_size() -> None:
     rng = random.Random(1)
     longest = [max(map(len, inserted(count, lambda size: rng.randint(0, size), (A, B)))) for count in (100, 3_000)]
     assert longest[1] <= 3 * longest[0]
@@ -84,7 +84,7 @@ def test_equal_neighbours_get_a_position_after_both() -> None:
     assert twice < between(twice, twice, tag=A)
 
 
-def test_two_replicas_between_each_others_newest_are_bounded() -> None:
+def test_alternating_inserts_of_two_replicas_have_bounded_positions() -> None:
     left, right = None, between(None, None, tag=A)
 
     def go_on() -> None:
@@ -127,13 +127,13 @@ def test_two_replicas_between_each_others_newest_are_bounded() -> None:
         "too long",
     ],
 )
-def test_position_that_is_never_made_is_refused(position: bytes) -> None:
+def test_non_canonical_position_is_refused(position: bytes) -> None:
     with pytest.raises(CodecError):
         require_position(position)
 
 
 @pytest.mark.parametrize("is_last", [True, False])
-def test_elements_written_in_a_row_stand_where_one_after_the_other_would(is_last: bool) -> None:
+def test_bulk_inserted_elements_get_the_same_positions_as_single_inserts(is_last: bool) -> None:
     first = between(between(None, None, tag=B), None, tag=A)
     right = None if is_last else between(first, None, tag=B)
     expected = [first]

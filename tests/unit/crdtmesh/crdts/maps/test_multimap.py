@@ -23,7 +23,7 @@ def exchange(a: State[Nested], b: State[Nested]) -> None:
     assert a == b
 
 
-def test_put_spares_the_bindings_that_stay_so_that_their_concurrent_removal_holds() -> None:
+def test_put_leaves_unchanged_bindings_to_a_concurrent_removal() -> None:
     a, b = pair("x", "y")
     a.apply(Operation("put", ("k", ["y", "z"])))
     b.apply(Operation("add_binding", ("k", "w")))
@@ -76,7 +76,7 @@ def test_removal_of_a_key_spares_a_binding_that_it_has_not_seen() -> None:
     assert {"k": ("y",)} == a.value
 
 
-def test_values_that_python_holds_equal_are_four_bindings() -> None:
+def test_values_that_python_considers_equal_are_distinct_bindings() -> None:
     a, _ = pair(True, 1, 1.0, "1")
     a.apply(Operation("remove_binding", ("k", 1)))
     assert isinstance(a.value, dict)

@@ -51,7 +51,7 @@ def two_with(keys: int) -> tuple[State[Any], State[Any]]:
     return a, b
 
 
-def test_update_of_a_key_asks_no_other_key() -> None:
+def test_update_of_a_key_visits_no_other_key() -> None:
     a, b = two_with(500)
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
@@ -60,7 +60,7 @@ def test_update_of_a_key_asks_no_other_key() -> None:
     assert a == b
 
 
-def test_redelivered_update_asks_no_other_key_for_what_it_superseded() -> None:
+def test_redelivered_update_visits_no_other_key() -> None:
     a, b = two_with(20)
     delta = a.apply(Operation("increment", ("key 7", 2)))
     assert delta is not None
@@ -80,7 +80,7 @@ def test_removal_is_found_under_a_key_that_the_delta_does_not_name() -> None:
     assert a == b
 
 
-def test_copy_of_a_long_map_copies_a_value_when_one_side_changes_it() -> None:
+def test_copy_of_a_large_map_copies_a_value_on_write() -> None:
     a, _ = two_with(500)
     store = a._store
     copied = a.data_type.copy(store)
@@ -102,7 +102,7 @@ def test_copy_of_a_map_shares_no_value_that_is_changed_by_reading() -> None:
     assert inner is not copied
 
 
-def test_removal_of_everything_asks_no_key() -> None:
+def test_removing_everything_visits_no_key() -> None:
     a, b = two_with(500)
     delta = a.apply(Operation("clear"))
     assert delta is not None

@@ -60,7 +60,7 @@ def test_concurrent_inserts_are_all_kept_and_rows_do_not_mix() -> None:
     assert meet(a, b) in {"(aaaaabbbbb)", "(bbbbbaaaaa)"}
 
 
-def test_text_begun_twice_is_that_of_the_smaller_dot_and_no_mixture() -> None:
+def test_text_created_twice_is_the_text_with_the_smaller_dot() -> None:
     a, b = replicas(2)
     insert(a, 0, "from a")
     insert(b, 0, "from b")
@@ -181,7 +181,7 @@ def test_open_text_forgets_an_update_that_is_removed_alone() -> None:
     assert "" == str(text.value)
 
 
-def test_update_that_is_no_update_is_refused_and_changes_nothing() -> None:
+def test_invalid_update_is_refused_and_changes_nothing() -> None:
     text, other = replicas(2, "text")
     state = text.delta()
     broken = {dot: piece._replace(update=piece.update and b"no update") for dot, piece in state.store.live.items()}
@@ -225,7 +225,7 @@ def test_node_without_the_library_keeps_and_passes_on_what_it_can_not_read() -> 
     assert "text" == TEXT.value(deltas.decode_delta(TEXT, bytes.fromhex(done.stdout), ReplicaTable()).store)
 
 
-def test_writer_whose_own_updates_wait_for_a_lost_one_takes_none_of_their_numbers_again() -> None:
+def test_writer_with_pending_updates_does_not_reuse_their_numbers() -> None:
     from crdtmesh.crdts.yjs.library.sequence import Sequence
 
     a, b = replicas(2, ".")

@@ -76,7 +76,7 @@ HUGE = pack_number((1 << 32) - 1)
         pytest.param(one(b"\x04" + ROOT + pack_number(UPDATE_BYTES_MAX) + b"x" * UPDATE_BYTES_MAX), id="too large"),
     ],
 )
-def test_what_is_no_update_of_a_text_is_refused_and_changes_nothing(update: bytes) -> None:
+def test_invalid_text_update_is_refused_and_changes_nothing(update: bytes) -> None:
     with pytest.raises(CodecError):
         parse(update)
     table = ReplicaTable()

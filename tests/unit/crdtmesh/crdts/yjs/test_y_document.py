@@ -66,7 +66,7 @@ def edit(rng: random.Random, doc: Doc[Any]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_updates_make_what_a_library_makes_of_them_in_any_order(seed: int) -> None:
+def test_updates_merge_like_the_library_in_any_order(seed: int) -> None:
     rng = random.Random(seed)
     docs: list[Doc[Any]] = [Doc(client_id=client) for client in (5, 77, 900)]
     updates: list[bytes] = []
@@ -92,7 +92,7 @@ def test_updates_make_what_a_library_makes_of_them_in_any_order(seed: int) -> No
         assert reading(made) == reading(doc.get_update())
 
 
-def test_of_two_contents_of_one_client_the_smaller_replica_id_holds_everywhere() -> None:
+def test_smaller_replica_id_wins_if_one_client_has_two_contents() -> None:
     a, b = replicas(2)
     a.apply(merge(typed(7, "AAAA")))
     b.apply(merge(typed(7, "BBBB and more")))
@@ -167,7 +167,7 @@ def test_client_id_that_wrote_something_else_here_is_refused() -> None:
     assert before == a.value
 
 
-def test_what_is_known_is_no_event_and_what_lacks_predecessors_waits() -> None:
+def test_known_update_has_no_effect_and_an_update_without_predecessors_waits() -> None:
     a, b = replicas(2)
     doc: Doc[Any] = Doc(client_id=7)
     updates: list[bytes] = []
@@ -259,7 +259,7 @@ def test_library_gets_only_what_it_can_apply_and_all_of_it_in_the_end(seed: int)
     assert None is waiting.take(EMPTY)
 
 
-def test_large_update_is_split_and_brings_the_same() -> None:
+def test_large_update_is_split_without_changing_its_effect() -> None:
     doc: Doc[Any] = Doc({"array": Array([bytes(3000)] * 4), "text": Text("x" * 500)}, client_id=7)
     del doc["array"][1]
     doc["text"].insert(3, "y" * 3000)

@@ -36,7 +36,7 @@ def with_roots(count: int, client: int = 7) -> bytes:
     return b"\x01" + pack_number(count) + pack_number(client) + b"\x00" + roots + b"\x00"
 
 
-def test_large_picture_lies_in_small_pieces_and_is_one_update() -> None:
+def test_large_picture_is_stored_in_small_pieces_as_one_update() -> None:
     table = ReplicaTable()
     a, b = replica(table, "a"), replica(table, "b")
     update = picture(7_900_000)
@@ -65,7 +65,7 @@ def test_update_shows_when_its_last_part_has_come() -> None:
     assert b.apply(merge(update)) is None
 
 
-def test_parts_that_make_no_update_bring_nothing() -> None:
+def test_incomplete_parts_have_no_effect() -> None:
     table = ReplicaTable()
     a = replica(table, "a")
     a.apply(merge(picture(300_000)))
@@ -80,7 +80,7 @@ def test_parts_that_make_no_update_bring_nothing() -> None:
             check(malformed)
 
 
-def test_nobody_merges_a_part() -> None:
+def test_part_cannot_be_merged_directly() -> None:
     part = cut_up(picture(300_000))[1]
     assert is_part(part)
     with pytest.raises(InvalidOperation, match="begins with a long zero"):

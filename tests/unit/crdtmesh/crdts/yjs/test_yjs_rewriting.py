@@ -45,7 +45,7 @@ def rewrite(state: State[Any], *others: State[Any]) -> int:
     return count
 
 
-def test_document_takes_what_a_library_writes_for_it_though_its_writers_are_gone() -> None:
+def test_rewritten_document_has_the_size_of_the_library_encoding() -> None:
     rng = random.Random(3)
     table = ReplicaTable()
     owner, node = replica(table, "owner"), replica(table, "node 0")
@@ -98,7 +98,7 @@ def test_rewriting_loses_nothing_that_others_write_meanwhile_or_bring_back() -> 
     assert 42 == words.count("[")
 
 
-def test_two_that_rewrite_at_once_say_the_same_and_the_next_time_it_is_one() -> None:
+def test_concurrent_rewrites_agree_and_are_merged_by_the_next_rewrite() -> None:
     table = ReplicaTable()
     one, other = replica(table, "one"), replica(table, "other")
     for number in range(40):
@@ -117,7 +117,7 @@ def test_two_that_rewrite_at_once_say_the_same_and_the_next_time_it_is_one() -> 
     assert before == one.value
 
 
-def test_of_two_contents_of_one_client_the_same_holds_after_a_rewriting() -> None:
+def test_rewrite_keeps_the_winner_of_two_contents_of_one_client() -> None:
     for names in permutations("abc"):
         table = ReplicaTable()
         one, other, owner = (replica(table, name) for name in names)
@@ -136,7 +136,7 @@ def test_of_two_contents_of_one_client_the_same_holds_after_a_rewriting() -> Non
         assert before == owner.value == one.value == other.value
 
 
-def test_node_that_has_the_content_that_gave_way_hears_so_from_a_rewriting() -> None:
+def test_rewrite_informs_a_node_that_has_the_losing_content() -> None:
     table = ReplicaTable()
     one, other, owner = (replica(table, name) for name in "abc")
     one.apply(merge(typed(7, "AAAA")))
@@ -152,7 +152,7 @@ def test_node_that_has_the_content_that_gave_way_hears_so_from_a_rewriting() -> 
     assert 1 == other._store.rewritten
 
 
-def test_deleted_picture_gives_its_place_back() -> None:
+def test_deleted_picture_frees_its_space() -> None:
     state = replica(ReplicaTable(), "one")
     doc: Doc[Any] = Doc({"rows": Array([bytes(400_000), "kept"])}, client_id=7)
     state.apply(merge(doc.get_update()))

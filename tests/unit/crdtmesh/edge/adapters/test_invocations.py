@@ -42,7 +42,7 @@ def test_a_call_is_read_whole() -> None:
     ("in_id", "in_system", "given", "system"),
     [("a", "b", "c", "a"), ("", "b", "c", "b"), ("", "", "c", "c"), ("", "", "", "")],
 )
-def test_a_system_left_out_is_found_elsewhere(in_id: str, in_system: str, given: str, system: str) -> None:
+def test_omitted_system_is_taken_from_another_field(in_id: str, in_system: str, given: str, system: str) -> None:
     made = request(system=in_system)
     made.actor.id.system = in_id
 

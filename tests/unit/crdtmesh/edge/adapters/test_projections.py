@@ -56,7 +56,7 @@ def registered() -> protocol_pb2.RegistrationRequest:
     return protocol_pb2.RegistrationRequest(actor_system=actor_pb2.ActorSystem(name="shop", registry=registry))
 
 
-def test_a_contract_says_whom_a_projection_follows_and_who_is_followed(tmp_path: Path) -> None:
+def test_contract_declares_the_sources_of_a_projection(tmp_path: Path) -> None:
     (tmp_path / "shop.proto").write_text(CONTRACT)
     transcoding = Transcoding(read_protos(tmp_path))
     assert {} == transcoding.unserved
@@ -72,7 +72,7 @@ def test_a_contract_says_whom_a_projection_follows_and_who_is_followed(tmp_path:
     assert (DAY_MS, True) == (till.history_ms, till.records_states)
 
 
-def test_a_projection_of_nobody_is_an_actor_like_others() -> None:
+def test_projection_without_sources_is_a_plain_actor() -> None:
     found = definitions_from(registered())
     check_definitions(found)
     assert ["Cart", "Sales", "Till"] == [definition.address.name for definition in found]

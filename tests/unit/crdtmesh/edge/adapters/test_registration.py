@@ -59,7 +59,7 @@ def test_revisions_are_asked_for_by_a_tag_and_spaced_by_the_snapshot_interval() 
 
 
 @pytest.mark.parametrize("text", ["33", "-1", "", "many", "٣", "9" * 5_000])
-def test_a_number_of_revisions_that_is_none_is_refused(text: str) -> None:
+def test_invalid_number_of_revisions_is_refused(text: str) -> None:
     actor = Actor()
     actor.metadata.tags[REVISIONS_TAG] = text
 
@@ -88,7 +88,7 @@ def test_schedules_are_declared_by_a_tag() -> None:
         ("[" * 100_000, "crdtmesh.cron"),
     ],
 )
-def test_a_schedule_that_is_none_refuses_the_registration(text: str, words: str) -> None:
+def test_invalid_schedule_refuses_the_registration(text: str, words: str) -> None:
     actor = Actor()
     actor.actions.add(name="send")
     actor.metadata.tags[CRON_TAG] = text
@@ -127,7 +127,7 @@ def test_too_many_actors_are_refused() -> None:
         definitions_from(many)
 
 
-def test_a_state_and_tags_are_what_an_activation_begins_with() -> None:
+def test_registered_state_and_tags_initialize_an_activation() -> None:
     actor = Actor()
     actor.state.state.type_url, actor.state.state.value = "type.example/shop.Till", b"\x00\xff"
     actor.state.tags["aisle"] = "3"
@@ -137,7 +137,7 @@ def test_a_state_and_tags_are_what_an_activation_begins_with() -> None:
     assert OpaqueState("type.example/shop.Till", b"\x00\xff", {"aisle": "3"}) == definition.initial
 
 
-def test_what_a_timer_runs_can_be_called() -> None:
+def test_timer_action_can_be_called() -> None:
     actor = Actor()
     actor.timer_actions.add(seconds=250).action.name = "tick"
 
@@ -146,7 +146,7 @@ def test_what_a_timer_runs_can_be_called() -> None:
     assert {"tick"} == definition.actions
 
 
-def test_the_parent_of_a_registered_id_says_nothing() -> None:
+def test_parent_of_a_registered_id_is_ignored() -> None:
     actor = Actor()
     actor.id.name = actor.id.parent = "till"
 
@@ -176,7 +176,7 @@ def test_channels_are_read_in_both_encodings(groups: list[bytes], channels: list
 
 
 @pytest.mark.parametrize("group", [b"\x0a\xff", b"\xff\xfe"])
-def test_a_channel_that_is_neither_is_refused(group: bytes) -> None:
+def test_channel_in_neither_encoding_is_refused(group: bytes) -> None:
     actor = Actor()
     actor.metadata.channel_group.append(group)
 
@@ -184,6 +184,6 @@ def test_a_channel_that_is_neither_is_refused(group: bytes) -> None:
         definitions_from(request(till=actor))
 
 
-def test_answers_carry_what_sdks_look_for() -> None:
+def test_responses_have_the_fields_that_sdks_expect() -> None:
     assert (OK, ACCEPTED) == (accepted().status.status, accepted().status.message)
     assert (ERROR, "no") == (refused("no").status.status, refused("no").status.message)

@@ -49,7 +49,7 @@ def decoded(answer: ActorInvocationResponse | bytes, state: StateUpdate | None =
 
 
 @pytest.mark.parametrize("actor", [TILL, SPAWNED])
-def test_a_turn_says_whose_it_is_twice(actor: ActorAddress) -> None:
+def test_turn_names_its_actor_in_both_fields(actor: ActorAddress) -> None:
     turn = encoded(actor)
 
     assert "sell" == turn.action_name
@@ -57,14 +57,14 @@ def test_a_turn_says_whose_it_is_twice(actor: ActorAddress) -> None:
         assert actor == ActorAddress(who.system, who.name, who.parent)
 
 
-def test_metadata_and_caller_go_along() -> None:
+def test_turn_carries_metadata_and_caller() -> None:
     turn = encoded(extra=CallExtra({"trace": "7"}, ActorAddress("shops", "clerk")))
 
     assert {"trace": "7"} == dict(turn.current_context.metadata)
     assert ("clerk", "clerk") == (turn.caller.name, turn.current_context.caller.name)
 
 
-def test_no_caller_is_none() -> None:
+def test_absent_caller_is_omitted() -> None:
     turn = encoded(extra=CallExtra({"trace": "7"}, None))
 
     assert (False, False) == (turn.HasField("caller"), turn.current_context.HasField("caller"))
@@ -73,22 +73,22 @@ def test_no_caller_is_none() -> None:
 @pytest.mark.parametrize(
     ("type_url", "payload", "oneof"), [(SALE, b"\x01", "value"), (NOOP_URL, b"", "noop"), ("", b"", None)]
 )
-def test_the_payload_goes_as_it_came(type_url: str, payload: bytes, oneof: str | None) -> None:
+def test_payload_is_sent_unchanged(type_url: str, payload: bytes, oneof: str | None) -> None:
     assert oneof == encoded(type_url=type_url, payload=payload).WhichOneof("payload")
 
 
-def test_an_opaque_state_goes_unread_with_its_tags() -> None:
+def test_opaque_state_is_sent_undecoded_with_its_tags() -> None:
     context = encoded(state=opaque(STATE)).current_context
 
     assert (STATE.type_url, STATE.data, STATE.tags) == (context.state.type_url, context.state.value, dict(context.tags))
 
 
 @pytest.mark.parametrize("state", [None, opaque(NO_STATE), opaque(OpaqueState(tags={"aisle": "3"}))])
-def test_no_state_is_left_out(state: StateUpdate | None) -> None:
+def test_absent_state_is_omitted(state: StateUpdate | None) -> None:
     assert not encoded(state=state).current_context.HasField("state")
 
 
-def test_a_replicated_state_goes_as_its_value() -> None:
+def test_replicated_state_is_sent_as_its_value() -> None:
     state = encoded(state=COUNT).current_context.state
 
     assert (STATE_VALUE, ("PNCounter", 4)) == (state.type_url, values.plain_from_value(Value.FromString(state.value)))
@@ -106,7 +106,7 @@ def test_a_reply_is_read_as_it_came() -> None:
 
 @pytest.mark.parametrize("name", ["", "till"])
 @pytest.mark.parametrize("system", ["", "shops"])
-def test_who_answers_may_be_left_out(name: str, system: str) -> None:
+def test_response_may_omit_the_actor(name: str, system: str) -> None:
     answer = answered()
     answer.actor_name, answer.actor_system = name, system
 
@@ -128,7 +128,7 @@ def test_an_answer_without_context_is_refused() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\xff", b"<html>", b"\x0a\xff\xff\xff\xff\x0f"])
-def test_bytes_that_are_no_answer_are_refused(data: bytes) -> None:
+def test_unparsable_response_is_refused(data: bytes) -> None:
     with pytest.raises(BadAnswer, match=f"{len(data)} bytes that could not be parsed"):
         decoded(data)
 
@@ -143,7 +143,7 @@ def test_an_opaque_state_comes_back_unread_and_tags_replace() -> None:
     assert TurnEffects(state=OpaqueState(STATE.type_url, b"\x07", {"aisle": "4"})) == did
 
 
-def test_a_state_and_tags_left_out_are_said_so() -> None:
+def test_omitted_state_and_tags_are_marked_as_omitted() -> None:
     assert TurnEffects(state=NO_STATE) == decoded(answered(), opaque(STATE))[2]
 
 
@@ -181,14 +181,14 @@ def test_anything_else_for_a_replicated_state_is_an_invalid_operation(type_url: 
     assert isinstance(decoded(answer, COUNT)[2], InvalidOperation)
 
 
-def test_an_empty_workflow_is_none() -> None:
+def test_empty_workflow_is_read_as_none() -> None:
     answer = answered()
     answer.workflow.SetInParent()
 
     assert () == decoded(answer, COUNT)[2]
 
 
-def test_a_checkpoint_is_said() -> None:
+def test_checkpoint_flag_is_read() -> None:
     assert TurnEffects((), is_checkpoint=True) == decoded(answered(checkpoint=True), COUNT)[2]
 
 

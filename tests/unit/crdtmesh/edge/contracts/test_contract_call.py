@@ -11,7 +11,7 @@ from crdtmesh.edge.contracts.contract_call import HEADERS_SIZE_BYTES_MAX, Contra
 AGENT = ("user-agent", "grpc-go/1.86")
 
 
-def test_each_call_has_its_own_deadline_beside_the_headers_of_its_client() -> None:
+def test_each_call_has_its_own_deadline_and_its_client_headers() -> None:
     first, second, last = ContractCall([AGENT], 900), ContractCall([AGENT], 350), ContractCall([AGENT])
 
     assert {"user-agent": "grpc-go/1.86", "grpc-timeout": "900m"} == json.loads(first.received)
@@ -20,19 +20,19 @@ def test_each_call_has_its_own_deadline_beside_the_headers_of_its_client() -> No
     assert {"grpc-timeout": "0m"} == json.loads(ContractCall(left_ms=0).received)
 
 
-def test_credentials_are_for_the_node_alone() -> None:
+def test_credentials_are_not_passed_to_the_action() -> None:
     call = ContractCall([("Authorization", "Bearer secret"), AGENT, ("cookie", "a=b"), ("Proxy-Authorization", "x")])
 
     assert {"user-agent": "grpc-go/1.86"} == json.loads(call.received)
 
 
-def test_several_values_of_one_name_are_one_text_and_bytes_are_base64() -> None:
+def test_repeated_headers_are_joined_and_binary_values_are_base64() -> None:
     call = ContractCall([("X-A", "1"), ("x-a", "2"), ("x-b-bin", b"\x00\xff")])
 
     assert {"x-a": "1, 2", "x-b-bin": "AP8="} == json.loads(call.received)
 
 
-def test_more_headers_than_an_actor_is_given_are_refused_each_time() -> None:
+def test_too_many_headers_are_refused_every_time() -> None:
     for _ in range(2):
         with pytest.raises(HeadersTooLarge, match=str(HEADERS_SIZE_BYTES_MAX)):
             ContractCall([("x-large", "x" * HEADERS_SIZE_BYTES_MAX)])

@@ -59,11 +59,11 @@ def printed(folder: Path) -> Any:
     return json.loads(done.output)
 
 
-def test_it_is_valid(document: Any) -> None:
+def test_document_is_valid_openapi(document: Any) -> None:
     validate(document)
 
 
-def test_each_way_to_call_a_method_is_there(document: Any) -> None:
+def test_document_lists_every_route_of_a_method(document: Any) -> None:
     called = {(verb, path) for path, verbs in document["paths"].items() for verb in verbs}
 
     assert {
@@ -74,7 +74,7 @@ def test_each_way_to_call_a_method_is_there(document: Any) -> None:
     } == called
 
 
-def test_a_resource_name_is_the_path_that_it_stands_for(tmp_path: Path) -> None:
+def test_resource_name_is_expanded_to_its_path(tmp_path: Path) -> None:
     (tmp_path / "library.proto").write_text(
         'syntax = "proto3"; import "google/api/annotations.proto"; message Name { string name = 1; }'
         "service Library {"
@@ -97,7 +97,7 @@ def test_a_resource_name_is_the_path_that_it_stands_for(tmp_path: Path) -> None:
     } == {path: [*verbs] for path, verbs in found["paths"].items()}
 
 
-def test_fields_are_where_a_request_has_them(document: Any) -> None:
+def test_fields_are_documented_in_path_query_or_body(document: Any) -> None:
     get, put = (document["paths"]["/orders/{id}"][verb] for verb in ("get", "put"))
 
     patch = document["paths"]["/orders/{id}"]["patch"]
@@ -110,13 +110,13 @@ def test_fields_are_where_a_request_has_them(document: Any) -> None:
     assert {"type": "object", "additionalProperties": {"$ref": "#/components/schemas/shop.Part"}} == answer
 
 
-def test_a_stream_has_the_types_that_it_comes_in(document: Any) -> None:
+def test_stream_lists_its_content_types(document: Any) -> None:
     answer = document["paths"]["/follow"]["post"]["responses"]["200"]
 
     assert {"application/x-ndjson", "text/event-stream"} == {*answer["content"]}
 
 
-def test_what_a_request_must_have_is_said(tmp_path: Path) -> None:
+def test_required_fields_are_marked(tmp_path: Path) -> None:
     (tmp_path / "hall.proto").write_text(
         'syntax = "proto2"; message Place { required int32 seat_number = 1; optional int32 row = 2; }'
         "service Hall { rpc Take(Place) returns (Place); }"
@@ -128,7 +128,7 @@ def test_what_a_request_must_have_is_said(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["Any", "Struct"])
-def test_messages_of_any_fields_say_so_to_generators_of_types(tmp_path: Path, kind: str) -> None:
+def test_free_form_messages_are_marked_for_type_generators(tmp_path: Path, kind: str) -> None:
     (tmp_path / "hall.proto").write_text(
         f'syntax = "proto3"; import "google/protobuf/{kind.lower()}.proto";'
         f"service Hall {{ rpc Keep(google.protobuf.{kind}) returns (google.protobuf.{kind}); }}"

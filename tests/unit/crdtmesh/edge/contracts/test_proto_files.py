@@ -31,7 +31,7 @@ def test_googles_common_files_are_found_where_their_package_is_installed(tmp_pat
     assert ["google/type/date.proto", "shop.proto"] == [file.name for file in read_protos(tmp_path).file]
 
 
-def test_without_googles_package_its_name_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_google_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     found = importlib.util.find_spec
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None if name == "google.type" else found(name))
     (tmp_path / "shop.proto").write_text(SHOP)
@@ -67,7 +67,7 @@ def test_googles_services_are_read_and_other_copies_of_its_files_are_not(tmp_pat
     assert ["shop.proto"] == [each.name for each in read_protos(tmp_path).file]
 
 
-def test_an_import_that_differs_in_case_is_told(tmp_path: Path) -> None:
+def test_import_with_wrong_case_is_reported(tmp_path: Path) -> None:
     (tmp_path / "Goods.proto").write_text('syntax = "proto3"; message Crate {}')
     (tmp_path / "shop.proto").write_text('syntax = "proto3"; import "goods.proto"; message Shelf { Crate crate = 1; }')
 
@@ -75,7 +75,7 @@ def test_an_import_that_differs_in_case_is_told(tmp_path: Path) -> None:
         read_protos(tmp_path)
 
 
-def test_what_editors_and_systems_hide_in_a_folder_is_not_read(tmp_path: Path) -> None:
+def test_hidden_files_are_not_read(tmp_path: Path) -> None:
     mounted = tmp_path / "..2026"  # as Kubernetes mounts a ConfigMap
     mounted.mkdir()
     (mounted / "shop.proto").write_text('syntax = "proto3"; message Crate {}')
@@ -87,7 +87,7 @@ def test_what_editors_and_systems_hide_in_a_folder_is_not_read(tmp_path: Path) -
     assert ["shop.proto"] == [file.name for file in read_protos(tmp_path).file]
 
 
-def test_only_errors_of_the_compiler_are_told(tmp_path: Path) -> None:
+def test_only_compiler_errors_are_reported(tmp_path: Path) -> None:
     (tmp_path / "shop.proto").write_text('import "google/protobuf/any.proto"; message Crate { int32 pieces; }')
 
     with pytest.raises(ConfigError, match=r"can't be compiled: (shop\.proto:[^\n]+\n?)+$"):

@@ -24,9 +24,7 @@ class Contracts:
         self.adopted.append([service.name for service in transcoding.services])
 
 
-async def test_files_are_followed_on_after_a_moment_with_too_many_open(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_reloading_recovers_from_too_many_open_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reloading, "INTERVAL_S", 0.001)
     (tmp_path / "shop.proto").write_text('syntax = "proto3";')
 

@@ -30,7 +30,7 @@ def contracts_of(folder: Path, text: str) -> Contracts:
     return Contracts(NOBODY, NOBODY, Transcoding(read_protos(folder)), schemas=ActionSchemas(), system="hall")
 
 
-def test_a_service_of_googles_is_served_where_an_actor_bears_its_name(tmp_path: Path) -> None:
+def test_google_service_is_served_if_an_actor_has_its_name(tmp_path: Path) -> None:
     text = 'syntax = "proto3"; package google.bell; message Ring {} service Bell { rpc Go(Ring) returns (Ring); }'
     contracts = contracts_of(tmp_path, text)
     known: dict[ActorAddress, Kind] = {}
@@ -71,6 +71,6 @@ async def test_a_call_belongs_to_the_trace_of_its_request(tmp_path: Path) -> Non
     assert [None, "00-1-2-01"] == [each.metadata.get("traceparent") for each in calls]
 
 
-def test_files_without_a_service_are_told(tmp_path: Path) -> None:
+def test_files_without_a_service_are_reported(tmp_path: Path) -> None:
     assert [] == contracts_of(tmp_path, HALL).warnings
     assert ["no service" in warning for warning in contracts_of(tmp_path, 'syntax = "proto3";').warnings] == [True]

@@ -59,7 +59,7 @@ async def test_a_reader_that_stops_has_the_stream_closed() -> None:
     assert len(actor.asked) <= 50 + AHEAD_MAX + 3
 
 
-async def test_a_failure_behind_answers_says_that_they_may_have_changed_something() -> None:
+async def test_failure_after_responses_has_an_unknown_outcome() -> None:
     last = [each async for each in answered(Actor(2, fails=True).ask)][-1]
     first = [each async for each in answered(Actor(0, fails=True).ask)][-1]
 
@@ -94,7 +94,7 @@ async def test_an_action_that_reads_the_requests_gets_each_when_it_asks() -> Non
     assert [("open", 5), ("send", 6), ("send", 7), ("done", None)] == asked
 
 
-async def test_headers_leave_when_the_action_waits_for_a_first_request() -> None:
+async def test_headers_are_sent_when_the_action_waits_for_its_first_request() -> None:
     events: list[object] = []
     has_headers = asyncio.Event()
 

@@ -134,7 +134,7 @@ def test_a_request_becomes_the_message_that_the_options_say(
 @pytest.mark.parametrize(
     "query", ["pieces=many", "isPaid=perhaps", "color=PINK", "place=Ulm", "place=Ulm&place.town=Ulm"]
 )
-def test_what_is_of_another_type_than_its_field_is_refused(shop: Transcoding, query: str) -> None:
+def test_value_of_the_wrong_type_is_refused(shop: Transcoding, query: str) -> None:
     with pytest.raises(Unreadable, match="Order expected"):
         asked(shop, "GET", f"/v1/orders/7?{query}")
 
@@ -146,12 +146,12 @@ def test_what_is_of_another_type_than_its_field_is_refused(shop: Transcoding, qu
         *(b'{"pieces": "many"}', b'{"place": 1}', b'{"color": Infinity}', b'{"\\ud800": 1}'),
     ],
 )
-def test_a_body_that_is_no_such_object_is_refused(shop: Transcoding, body: bytes) -> None:
+def test_body_of_the_wrong_shape_is_refused(shop: Transcoding, body: bytes) -> None:
     with pytest.raises(Unreadable, match="Order expected"):
         asked(shop, "POST", "/v1/orders:add", body)
 
 
-def test_what_would_become_too_many_objects_is_refused(shop: Transcoding) -> None:
+def test_request_with_too_many_objects_is_refused(shop: Transcoding) -> None:
     with pytest.raises(Unreadable, match="at most"):
         asked(shop, "POST", "/v1/orders:add", b"[" + b"{}," * (SIZE_BYTES_MAX // 3) + b"{}]")
     with pytest.raises(Unreadable, match="exceeds the JSON limit"):
@@ -167,18 +167,18 @@ def test_an_answer_nested_beyond_the_stack_is_refused(shop: Transcoding) -> None
         shop.write(shop.bindings[0], nested.type_url, nested.value)
 
 
-def test_json_that_is_none_is_refused(shop: Transcoding) -> None:
+def test_invalid_json_is_refused(shop: Transcoding) -> None:
     with pytest.raises(Unreadable, match="JSONType"):
         shop.write(shop.bindings[0], JSON_TYPE_URL, b"\x0a\x01{")
 
 
-def test_what_is_not_served_of_a_method_is_known(shop: Transcoding) -> None:
+def test_unsupported_options_of_a_method_are_recorded(shop: Transcoding) -> None:
     assert ["shop.Shop.Gather", "shop.Shop.Health"] == sorted(shop.unserved)
     assert "GET /api/v1/health is the node's own" in shop.unserved["shop.Shop.Health"]
     assert shop.find("GET", "/api/v1/health") is None
 
 
-def test_views_and_projections_of_nobody_are_told_to_be_none(tmp_path: Path) -> None:
+def test_views_and_projections_without_sources_are_reported(tmp_path: Path) -> None:
     contract = """
     syntax = "proto3";
     import "google/protobuf/empty.proto";
@@ -283,7 +283,7 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Transcoding:
     return Transcoding(read_protos(folder))
 
 
-def test_a_body_of_any_kind_is_the_message_or_its_field(pages: Transcoding) -> None:
+def test_raw_body_maps_to_the_message_or_its_field(pages: Transcoding) -> None:
     data = b"\x89PNG\xff" * SIZE_BYTES_MAX
     whole, part = pages.find("POST", "/any"), pages.find("PUT", "/files/7")
     assert whole is not None
@@ -295,7 +295,7 @@ def test_a_body_of_any_kind_is_the_message_or_its_field(pages: Transcoding) -> N
     assert ("7", "", b"\xff") == (page.id, page.file.content_type, page.file.data)
 
 
-def test_an_answer_of_any_kind_is_the_body_itself(pages: Transcoding) -> None:
+def test_raw_response_becomes_the_body(pages: Transcoding) -> None:
     named = {each.method.name: each for each in pages.bindings}
     html = b"\x0a\x09text/html\x12\x09<p>hi</p>"
 
@@ -320,7 +320,9 @@ def test_an_answer_of_any_kind_is_the_body_itself(pages: Transcoding) -> None:
         ("HEAD", "/any", None),
     ],
 )
-def test_every_method_and_head_find_their_way(pages: Transcoding, verb: str, path: str, method: str | None) -> None:
+def test_every_http_method_including_head_is_routed(
+    pages: Transcoding, verb: str, path: str, method: str | None
+) -> None:
     wanted = pages.find(verb, path)
 
     assert method == (None if wanted is None else wanted.binding.method.name)
@@ -332,7 +334,7 @@ def test_the_methods_of_a_path_are_known(pages: Transcoding) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_that_windows_saved_say_the_same(tmp_path: Path, encoding: str) -> None:
+def test_files_saved_on_windows_are_read_identically(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "sizes.proto").write_text('syntax = "proto3"; package shop; message Size { int32 cm = 1; }')
     text = """// Küche
 syntax = "proto3";
@@ -360,7 +362,7 @@ def test_the_largest_float_is_taken_as_it_is_written(tmp_path: Path) -> None:
         transcoding.message(kind, {"kilos": [3.5e38]})
 
 
-def test_a_time_that_is_none_is_named_with_what_came(tmp_path: Path) -> None:
+def test_invalid_time_is_reported_with_its_value(tmp_path: Path) -> None:
     (tmp_path / "day.proto").write_text(
         'syntax = "proto3"; import "google/protobuf/timestamp.proto"; message Day { google.protobuf.Timestamp at = 1; }'
     )

@@ -27,7 +27,7 @@ def test_compressed_messages_are_unpacked_and_others_stay() -> None:
     assert [b""] == list(UNARY.messages(b"", Unzipping(0).unzipped))
 
 
-def test_what_becomes_too_large_is_refused_before_it_is() -> None:
+def test_oversized_message_is_refused_before_it_is_decompressed() -> None:
     bomb = framed(*[bytes(1 << 20)] * 3)
     found = STREAM.messages(bomb, Unzipping(2 << 20).unzipped)
 
@@ -37,7 +37,7 @@ def test_what_becomes_too_large_is_refused_before_it_is() -> None:
     assert grpc.StatusCode.RESOURCE_EXHAUSTED is raised.value.status
 
 
-def test_what_is_no_gzip_is_told() -> None:
+def test_invalid_gzip_is_reported() -> None:
     for data in (b"plain", gzip.compress(b"a")[:-1], gzip.compress(b"a") + b"b"):
         with pytest.raises(Unreadable, match="gzip expected"):
             Unzipping(100).unzipped(data)

@@ -53,7 +53,7 @@ def test_an_error_of_grpc_web_is_a_block_of_trailers() -> None:
         (b"\x02\x00\x00\x00\x02{}", "flags 0x02"),
     ],
 )
-def test_what_is_no_frame_is_told(body: bytes, reason: str) -> None:
+def test_invalid_frame_is_reported(body: bytes, reason: str) -> None:
     for form, data in ((CONNECT, body), (TEXT, base64.b64encode(body))):
         with pytest.raises(Unreadable, match=reason):
             list(form.messages(data))
@@ -70,6 +70,6 @@ def test_a_deadline_is_read(connect: str, of_grpc: str, expected: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["-1", "1.5", "1e3", "12345678901", "٣", "S", "5"])
-def test_what_is_no_deadline_is_told(text: str) -> None:
+def test_invalid_deadline_is_reported(text: str) -> None:
     with pytest.raises(Unreadable, match="timeout"):
         timeout_ms("", text)

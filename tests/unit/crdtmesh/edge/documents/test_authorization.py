@@ -34,26 +34,26 @@ def admitted(shown: str = "", headers: dict[str, str] | None = None, *, query: s
     return contextvars.copy_context().run(lambda: DocumentAuthorizer(access, request).admit(LETTER, shown))
 
 
-def test_programs_and_own_pages_of_this_machine_write() -> None:
+def test_local_programs_and_own_pages_may_write() -> None:
     assert admitted()
     assert admitted(headers=OWN_PAGE)
     assert admitted("whatever an application calls a token")
 
 
 @pytest.mark.parametrize("headers", [{}, PAGE, PROXY])
-def test_ticket_says_whether_to_write(headers: dict[str, str]) -> None:
+def test_ticket_decides_write_access(headers: dict[str, str]) -> None:
     assert admitted(ticket("write"), headers)
     assert not admitted(ticket("read"), headers)
     assert not admitted(headers=headers, query=f"?ticket={ticket('read', key='notes/*')}")
 
 
-def test_role_of_a_token_says_so_too() -> None:
+def test_token_role_decides_write_access() -> None:
     assert admitted("client", is_open=False)
     assert not admitted("reader", is_open=False)
 
 
 @pytest.mark.parametrize("headers", [PAGE, PROXY, {"Host": "rebound.example"}])
-def test_others_need_a_ticket(headers: dict[str, str]) -> None:
+def test_other_clients_need_a_ticket(headers: dict[str, str]) -> None:
     with pytest.raises(Forbidden, match="a ticket or a token") as refused:
         admitted(headers=headers)
     assert refused.value.is_anonymous
@@ -66,7 +66,7 @@ def test_others_need_a_ticket(headers: dict[str, str]) -> None:
         (ticket("write") + "x", "ticket is not of this cluster$"),
     ],
 )
-def test_ticket_that_counts_no_more_opens_nothing_not_even_here(shown: str, words: str) -> None:
+def test_invalid_ticket_is_refused_even_on_loopback(shown: str, words: str) -> None:
     with pytest.raises(Forbidden, match=words):
         admitted(shown)
 

@@ -26,7 +26,7 @@ def test_states_are_read_as_they_were_packed() -> None:
         '{"x":"' + "a" * STATE_CHARS_MAX + '"}',
     ],
 )
-def test_state_at_which_other_editors_would_fail_is_left_out_and_its_sender_goes_on(text: str) -> None:
+def test_state_that_would_break_other_editors_is_dropped_and_its_sender_stays(text: str) -> None:
     reasons: list[str] = []
     good = ClientState(2, 1, "{}")
 
@@ -34,6 +34,6 @@ def test_state_at_which_other_editors_would_fail_is_left_out_and_its_sender_goes
     assert ["presence"] == [reason.split()[0] for reason in reasons]
 
 
-def test_what_are_no_states_is_refused() -> None:
+def test_invalid_states_are_refused() -> None:
     with pytest.raises(Malformed):
         read_states(pack_states([ClientState(1, 1, "{}")])[:-1])

@@ -56,7 +56,7 @@ def made() -> tuple[Transport, Connection]:
     return transport, Connection(cast("Any", transport), cast("Any", transport), still_here=b"here")
 
 
-async def test_messages_leave_in_order_and_the_end_behind_them() -> None:
+async def test_messages_are_sent_in_order_before_the_close() -> None:
     transport, editor = made()
     editor.write(frame_of(b"a"))
     editor.pause_writing()
@@ -72,7 +72,7 @@ async def test_messages_leave_in_order_and_the_end_behind_them() -> None:
     assert ["close"] == transport.ends
 
 
-async def test_whole_document_is_no_reason_to_close_and_a_reader_that_is_too_slow_is() -> None:
+async def test_slow_reader_is_disconnected_but_a_large_document_is_allowed() -> None:
     transport, editor = made()
     editor.pause_writing()
     editor.write(frame_of(bytes(2 * QUEUED_BYTES_MAX)))
@@ -84,7 +84,7 @@ async def test_whole_document_is_no_reason_to_close_and_a_reader_that_is_too_slo
     assert (CLOSE, TRY_AGAIN) == (kind, int.from_bytes(content[:2], "big"))
 
 
-async def test_messages_are_taken_one_after_the_other_and_those_that_came_first_too() -> None:
+async def test_messages_are_handled_in_order_including_early_messages() -> None:
     transport, editor = made()
     taken: list[bytes] = []
     done = asyncio.Event()
@@ -107,7 +107,7 @@ async def test_messages_are_taken_one_after_the_other_and_those_that_came_first_
     assert ([b"a", b"long", b"b"], True) == (taken, transport.is_reading)
 
 
-async def test_many_messages_leave_others_their_turn() -> None:
+async def test_many_messages_do_not_starve_other_connections() -> None:
     _, editor = made()
     taken: list[bytes] = []
     editor.read(taken.append)
@@ -118,7 +118,7 @@ async def test_many_messages_leave_others_their_turn() -> None:
     assert 100 == len(taken)
 
 
-async def test_client_that_goes_is_answered_and_the_server_hears_of_the_end() -> None:
+async def test_closing_client_gets_a_reply_and_the_server_is_notified() -> None:
     transport, editor = made()
     editor.read(lambda _: None)
     editor.data_received(masked(frame_of(b"x", PING)) + masked(frame_of(b"\x03\xe8bye", CLOSE)))
@@ -129,7 +129,7 @@ async def test_client_that_goes_is_answered_and_the_server_hears_of_the_end() ->
     assert "lost" == transport.ends[-1]
 
 
-async def test_connection_that_is_cut_is_found_out_and_one_that_reads_slowly_is_not(
+async def test_dead_connection_is_detected_but_a_slow_reader_is_kept(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(connection, "KEEPALIVE_INTERVAL_S", 3600.0)

@@ -61,7 +61,7 @@ async def test_node_without_the_library_says_what_to_install(connect: Connect) -
     assert "pip install 'crdtmesh[text]'" in session.NO_LIBRARY
 
 
-async def test_provider_of_hocuspocus_is_told_by_document_and_stays_connected(
+async def test_hocuspocus_provider_gets_errors_per_document_and_stays_connected(
     connect: Connect, documents: Documents
 ) -> None:
     documents.error = NotOpened("too many")
@@ -71,7 +71,7 @@ async def test_provider_of_hocuspocus_is_told_by_document_and_stays_connected(
         assert pack_text(key) + messages.denied("too many", is_keyed=True) == await socket.receive_bytes()
 
 
-async def test_provider_before_version_3_opens_a_document_by_its_first_question(
+async def test_provider_before_version_3_opens_a_document_with_its_first_request(
     connect: Connect, documents: Documents
 ) -> None:
     documents.error = NotOpened("too many")

@@ -47,7 +47,7 @@ def test_messages_are_the_same_in_pieces_of_any_size(step: int) -> None:
     assert [(BINARY, content) for content in contents] == found
 
 
-def test_message_in_several_frames_may_have_others_of_the_connection_between_them() -> None:
+def test_control_frames_may_interleave_a_fragmented_message() -> None:
     first, ping, last = frame_of(b"ab"), frame_of(b"?", PING), frame_of(b"c", 0)
     data = masked(b"\x02" + first[1:]) + masked(ping) + masked(b"\x00" + last[1:]) + masked(last)
     assert [(PING, b"?"), (BINARY, b"abcc")] == [*FrameReader(9).read(data)]
@@ -67,7 +67,7 @@ def test_message_in_several_frames_may_have_others_of_the_connection_between_the
         (masked(b"\x02\x05abcde") + masked(b"\x80\x05abcde"), TOO_BIG),
     ],
 )
-def test_what_no_client_may_send_is_refused(data: bytes, code: int) -> None:
+def test_invalid_client_frames_are_refused(data: bytes, code: int) -> None:
     with pytest.raises(BadFrame) as refused:
         list(FrameReader(9).read(data + masked(frame_of(b"b"))))
     assert code == refused.value.code

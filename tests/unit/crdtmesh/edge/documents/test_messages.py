@@ -40,7 +40,7 @@ def test_message_of_hocuspocus_has_its_key_in_front() -> None:
     assert messages.read_keyed(b"\x09") is None
 
 
-def test_quiet_node_says_what_providers_of_all_versions_read() -> None:
+def test_keepalive_is_readable_by_providers_of_all_versions() -> None:
     """All versions read a document name first, and a one-byte ping crashes providers before version 4."""
     assert ("", messages.Presence(b"\x00")) == messages.read_keyed(messages.STILL_HERE)
 
@@ -60,7 +60,7 @@ def test_quiet_node_says_what_providers_of_all_versions_read() -> None:
         b"\xff" * 32,
     ],
 )
-def test_what_no_provider_sends_is_refused(data: bytes) -> None:
+def test_invalid_provider_messages_are_refused(data: bytes) -> None:
     with pytest.raises(Malformed):
         messages.read_all(data)
 

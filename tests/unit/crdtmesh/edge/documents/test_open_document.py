@@ -137,7 +137,7 @@ def typed(text: str) -> bytes:
     return Doc({"body": Text(text)}).get_update()
 
 
-async def test_change_is_shown_to_others_and_comes_back_to_its_writer_when_it_is_taken() -> None:
+async def test_accepted_change_is_broadcast_and_echoed_to_its_writer() -> None:
     mesh = Mesh()
     document = await opened(mesh)
     (ann, writer), (bob, _) = joined(document), joined(document)
@@ -165,7 +165,7 @@ async def test_unsaved_change_is_not_broadcast_and_its_writer_must_reconnect() -
     document.close()
 
 
-async def test_change_of_an_editor_is_not_told_by_the_watch_too_unless_it_seemed_to_fail() -> None:
+async def test_watch_does_not_repeat_an_editors_change_unless_it_seemed_to_fail() -> None:
     mesh = Mesh()
     document = await opened(mesh)
     ann, writer = joined(document)
@@ -182,7 +182,7 @@ async def test_change_of_an_editor_is_not_told_by_the_watch_too_unless_it_seemed
     document.close()
 
 
-async def test_of_changes_that_are_refused_together_each_is_tried_alone() -> None:
+async def test_changes_of_a_refused_batch_are_retried_individually() -> None:
     mesh = Mesh()
     document = await opened(mesh)
     (ann, writer), (bob, other) = joined(document), joined(document)
@@ -211,7 +211,7 @@ async def test_refused_change_ends_its_writer_only() -> None:
     document.close()
 
 
-async def test_editor_that_may_only_read_hears_whether_the_document_has_what_it_wrote() -> None:
+async def test_read_only_editor_learns_whether_the_document_has_its_change() -> None:
     document = await opened(Mesh())
     _, writer = joined(document)
     told: list[bytes] = []
@@ -234,7 +234,7 @@ async def test_editor_that_may_only_read_hears_whether_the_document_has_what_it_
     document.close()
 
 
-async def test_long_change_is_written_in_parts_and_told_once() -> None:
+async def test_large_change_is_written_in_parts_and_broadcast_once() -> None:
     mesh = Mesh()
     document = await opened(mesh)
     ann, writer = joined(document)
@@ -249,7 +249,7 @@ async def test_long_change_is_written_in_parts_and_told_once() -> None:
     document.close()
 
 
-async def test_document_is_put_away_when_the_last_editor_has_left_and_all_is_saved() -> None:
+async def test_document_is_closed_when_the_last_editor_has_left_and_all_is_saved() -> None:
     mesh = Mesh()
     idle: list[OpenDocument] = []
     document = await opened(mesh, idle.append)
@@ -274,7 +274,7 @@ async def test_editors_of_a_deleted_document_are_told_to_stay_away() -> None:
     document.close()
 
 
-async def test_echo_of_what_an_editor_heard_is_no_change() -> None:
+async def test_echoed_update_is_not_a_change() -> None:
     mesh = Mesh()
     document = await opened(mesh)
     (_, writer), (bob, echoing) = joined(document), joined(document)

@@ -20,7 +20,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parts, "PART_BYTES_MAX", SIZE)
 
 
-async def test_long_text_and_long_list_are_cut_and_whole_again() -> None:
+async def test_large_text_and_list_are_split_and_reassembled() -> None:
     text, numbers = "Zoë 👩‍🚀 " * 500, list(range(5_000))
     doc: Doc[Any] = Doc({"body": Text(text), "numbers": Array(numbers)})
     del doc["body"][0:1]
@@ -37,7 +37,7 @@ async def test_long_text_and_long_list_are_cut_and_whole_again() -> None:
     assert doc.get_state() == shown.get_state()
 
 
-async def test_who_comes_later_gets_the_same_parts_and_what_is_new() -> None:
+async def test_later_editor_gets_the_same_parts_and_the_new_changes() -> None:
     doc: Doc[Any] = Doc({"body": Text("a" * 3 * SIZE)})
     copy, cut = Document(), Parts()
     copy.apply(doc.get_update())

@@ -26,7 +26,7 @@ def presence(reached: Iterable[str] = ("other",)) -> Presence:
     return Presence(names.__contains__)
 
 
-def test_change_is_told_once_here_and_elsewhere_and_only_the_last_one() -> None:
+def test_only_the_latest_change_is_sent_once_locally_and_to_peers() -> None:
     here = presence()
     here.take(ANN, [state(7, 1)], now_ns=0)
     here.take(ANN, [state(7, 2)], now_ns=0)
@@ -49,7 +49,7 @@ def test_connection_can_not_change_or_remove_the_client_of_another() -> None:
     assert [state(7, 1), state(8, 1)] == here.states()
 
 
-def test_echo_does_not_bring_back_who_has_gone() -> None:
+def test_echo_does_not_restore_a_departed_client() -> None:
     here = presence()
     here.take(ANN, [state(7, 3)], now_ns=0)
     here.take(BOB, [state(9, 1)], now_ns=0)
@@ -82,7 +82,7 @@ def test_client_of_an_unreachable_node_can_reconnect_here() -> None:
     assert [state(7, 31)] == here.take_untold_elsewhere()
 
 
-def test_who_comes_hears_of_the_others_with_later_clocks_and_no_change_of_theirs_is_lost() -> None:
+def test_new_editor_gets_later_clocks_without_losing_changes_of_others() -> None:
     here = presence()
     assert here.take(ANN, [state(7, 3)], now_ns=0)
     here.take("other", [state(8, 1)], now_ns=0)
@@ -125,7 +125,7 @@ def test_client_that_is_behind_catches_up_by_one_step_at_a_time() -> None:
         assert [(ANN, state(7, clock))] == here.take_own()
 
 
-def test_client_that_hid_for_a_while_is_still_itself() -> None:
+def test_client_keeps_its_identity_after_hiding() -> None:
     here = presence()
     here.take(ANN, [state(7, 1)], now_ns=0)
     here.take(ANN, [state(7, 2, GONE)], now_ns=0)
@@ -135,7 +135,7 @@ def test_client_that_hid_for_a_while_is_still_itself() -> None:
     assert [(ANN, state(7, 4))] == here.take_own()
 
 
-def test_client_that_another_window_spoke_for_speaks_for_itself() -> None:
+def test_client_regains_its_state_after_another_window_relayed_it() -> None:
     here = presence()
     here.take(ANN, [state(7, 1), state(9, 1)], now_ns=0)
     assert here.take(BOB, [state(9, 1)], now_ns=0)
@@ -146,7 +146,7 @@ def test_client_that_another_window_spoke_for_speaks_for_itself() -> None:
     assert [state(9, 1)] == here.states()
 
 
-def test_page_whose_timers_rest_is_there_for_as_long_as_its_connection() -> None:
+def test_client_with_suspended_timers_stays_present_while_connected() -> None:
     here = presence()
     here.take(ANN, [state(7, 1)], now_ns=0)
     for clock in range(2, 20):
@@ -159,7 +159,7 @@ def test_page_whose_timers_rest_is_there_for_as_long_as_its_connection() -> None
     assert [] == here.states()
 
 
-def test_who_is_not_renewed_is_gone_before_30_seconds_and_forgotten_later() -> None:
+def test_unrenewed_client_expires_within_30_seconds_and_is_later_forgotten() -> None:
     here = presence()
     here.take("other", [state(7, 3)], now_ns=0)
     here.sweep(now_ns=SILENCE_NS_MAX)
@@ -174,7 +174,7 @@ def test_who_is_not_renewed_is_gone_before_30_seconds_and_forgotten_later() -> N
     assert [state(7, 1)] == here.states()
 
 
-def test_one_connection_brings_so_many_clients_and_a_document_has_so_many() -> None:
+def test_clients_are_limited_per_connection_and_per_document() -> None:
     here = presence()
     here.take(ANN, [state(number, 1) for number in range(2 * OWN_CLIENTS_MAX)], now_ns=0)
     assert OWN_CLIENTS_MAX == len(here.states())

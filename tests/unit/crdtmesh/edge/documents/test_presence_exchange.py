@@ -9,7 +9,7 @@ from crdtmesh.edge.documents.encoding import Malformed
 from crdtmesh.edge.documents.presence_exchange import MESSAGE_BYTES_SOFT, Name, PresenceUpdate, pack_news, read_news
 
 
-def test_news_arrive_as_they_were_told_in_messages_of_a_bounded_size() -> None:
+def test_changes_arrive_unmodified_in_messages_of_bounded_size() -> None:
     picture = '{"face":"' + "x" * 10_000 + '"}'
     told = {
         Name("notes", f"room/{number}"): PresenceUpdate([ClientState(number, 1, picture)], asks=number == 3)
@@ -25,7 +25,7 @@ def test_news_arrive_as_they_were_told_in_messages_of_a_bounded_size() -> None:
     assert {"here"} == {read_news(message)[0] for message in sent}
 
 
-def test_message_that_is_no_presence_is_refused() -> None:
+def test_invalid_presence_message_is_refused() -> None:
     [message] = pack_news("here", {Name("notes", "a"): PresenceUpdate([])})
 
     for other in (

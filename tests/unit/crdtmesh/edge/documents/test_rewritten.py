@@ -49,7 +49,7 @@ class Watched:
         pass
 
 
-async def test_editors_leave_when_another_content_of_a_client_id_holds() -> None:
+async def test_editors_are_disconnected_when_another_content_of_a_client_id_wins() -> None:
     table = ReplicaTable()
     smaller, here = (State(Y_DOCUMENT, table, replica_id=name * 16) for name in (b"a", b"b"))
     smaller.apply(typed(b"no"))

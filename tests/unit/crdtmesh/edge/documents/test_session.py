@@ -63,7 +63,7 @@ async def opens(page: ClientWebSocketResponse) -> None:
     assert KEY + messages.ask(b"\x00") == await page.receive_bytes()
 
 
-async def test_editor_that_was_made_twice_goes_on_behind_the_farewell_of_the_first(
+async def test_recreated_editor_continues_after_the_first_instance_closes(
     page: ClientWebSocketResponse, document: Document
 ) -> None:
     await opens(page)
@@ -90,7 +90,7 @@ async def test_change_for_a_closed_document_makes_its_provider_reconnect(
     assert not document.is_open
 
 
-async def test_change_before_its_token_is_said_again_behind_it(page: ClientWebSocketResponse) -> None:
+async def test_change_sent_before_the_token_is_requested_again_after_it(page: ClientWebSocketResponse) -> None:
     await page.send_bytes(KEY + messages.change(b"early"))
 
     await opens(page)

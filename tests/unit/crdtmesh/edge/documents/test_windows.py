@@ -109,7 +109,7 @@ class Browser:
                 window.from_node.append(others)
 
 
-def test_windows_come_to_rest_and_show_what_their_users_did_last() -> None:
+def test_windows_settle_on_the_latest_state_of_their_users() -> None:
     for seed in range(200):
         random = Random(seed)
         browser = Browser(random)

@@ -9,7 +9,7 @@ from typing import Any, cast
 from crdtmesh.edge.documents.write_batcher import WriteBatcher
 
 
-async def test_first_writer_is_woken_and_those_behind_it_together() -> None:
+async def test_first_write_is_immediate_and_later_writes_are_batched() -> None:
     gathering = WriteBatcher(cast("Any", SimpleNamespace(open_caller=lambda _: 1)))
     writers = [asyncio.Event() for _ in range(3)]
     first, second, third = writers

@@ -62,6 +62,6 @@ async def test_voters_that_did_not_answer_are_a_timeout() -> None:
     assert ("timeout", "not_applied") == context.ended[1:]
 
 
-async def test_a_fault_of_the_node_is_no_status_of_a_request() -> None:
+async def test_internal_error_is_not_mapped_to_a_request_status() -> None:
     with pytest.raises(KeyError):
         await Servicer().Raise(KeyError("fault"), cast("Any", None))

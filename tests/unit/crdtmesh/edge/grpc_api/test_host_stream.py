@@ -15,7 +15,7 @@ from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import EFFECTS_MAX
 
 
-def test_an_answer_that_asks_for_too_much_costs_no_other() -> None:
+def test_oversized_result_does_not_affect_other_results() -> None:
     workflow = protocol_pb2.Workflow(effects=[protocol_pb2.SideEffect()] * (EFFECTS_MAX + 1))
     effects = [actors_pb2.TurnEffects(turn=2, workflow=workflow)]
     before, greedy, after = _done(actors_pb2.HostBatch(turn=[1, 2, 3], effects=effects), [b"", b"", b""], lambda: 0)
@@ -24,7 +24,7 @@ def test_an_answer_that_asks_for_too_much_costs_no_other() -> None:
     assert f"at most {EFFECTS_MAX} effects" in str(greedy)
 
 
-def test_turns_with_much_metadata_come_apart_and_their_cancellation_comes_last() -> None:
+def test_turns_with_large_metadata_are_split_and_cancellation_comes_last() -> None:
     columns = TurnColumns()
     extra = CallExtra({"note": "x" * (BATCH_SIZE_BYTES_MAX // 4)}, None)
     for turn in (1, 2, 3):
@@ -41,7 +41,7 @@ def test_turns_with_much_metadata_come_apart_and_their_cancellation_comes_last()
     assert [([1], []), ([2], []), ([3], [3])] == [(list(batch.turn), list(batch.cancelled)) for batch in batches]
 
 
-async def test_a_host_is_told_once_what_happens_again_and_again() -> None:
+async def test_repeated_notice_is_sent_to_a_host_once() -> None:
     anything: Any = SimpleNamespace(write=None)
     stream = HostStream(anything, anything)
     for notice in ("till is declared otherwise", "note is declared otherwise", "till is declared otherwise"):

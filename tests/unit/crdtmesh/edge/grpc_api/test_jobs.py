@@ -42,7 +42,7 @@ class Asking:
         return await job_state(self, self, access, actors_pb2.JobRequest(**request))
 
 
-async def test_who_may_not_call_the_action_gets_no_answer_and_cancels_nothing() -> None:
+async def test_unauthorized_caller_can_neither_read_nor_cancel_a_job() -> None:
     denied = Policies([Policy.parse("films.policy", "type: deny\nactions: encode")])
     asking = Asking(JOB)
     for is_cancelled in (False, True):
@@ -53,7 +53,7 @@ async def test_who_may_not_call_the_action_gets_no_answer_and_cancels_nothing() 
     assert b"film" == (await asking.ask(Access("test"), id="j1")).answer.value
 
 
-async def test_a_job_that_nobody_knows_is_waited_for_a_moment() -> None:
+async def test_unknown_job_is_awaited_briefly() -> None:
     asking = Asking()
     with pytest.raises(Failed, match=r"job 'j2' is not known here") as failed:
         await asking.ask(Access("test"), id="j2", wait_ms=60_000)

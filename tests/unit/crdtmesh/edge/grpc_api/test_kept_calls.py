@@ -10,12 +10,12 @@ ROW = ListedCall("0a", "call", "waiting", "shop", "report", "", "send", 1, type_
 
 
 @pytest.mark.parametrize(("role", "sees"), [("operator", True), ("local", True), ("client", False), ("reader", False)])
-def test_arguments_are_told_to_operators_alone(role: str, sees: bool) -> None:
+def test_only_operators_see_arguments(role: str, sees: bool) -> None:
     told = _to_proto(ROW, shows_arguments=is_operator(Principal(role, "anna")))
     assert sees is (b"a card" in told.SerializeToString())
 
 
-def test_who_is_no_operator_changes_nothing() -> None:
+def test_only_operators_can_change_durable_calls() -> None:
     for method in ("RetryCalls", "DropCalls", "Schedule"):
         assert {"operator", "local"} == METHODS[f"crdtmesh.v1.Actors/{method}"]
     assert "ticket" not in METHODS["crdtmesh.v1.Actors/KeptCalls"]

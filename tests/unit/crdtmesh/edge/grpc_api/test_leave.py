@@ -32,7 +32,7 @@ class Leaving:
         return ClusterServicer(whole)
 
 
-async def test_a_leave_goes_on_when_its_caller_gives_up_and_is_one_for_all_callers() -> None:
+async def test_leave_continues_after_its_caller_gives_up_and_is_shared_by_all_callers() -> None:
     view = Leaving()
     servicer = view.servicer()
     impatient = asyncio.create_task(servicer.Leave(cluster_pb2.LeaveRequest(), cast("Any", None)))
@@ -60,7 +60,7 @@ async def test_a_leave_that_failed_may_be_asked_for_again() -> None:
     assert 1 == view.left
 
 
-async def test_who_asks_early_waits_until_the_node_has_all_of_its_parts() -> None:
+async def test_early_request_waits_until_the_node_has_started() -> None:
     whole: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     context: Any = SimpleNamespace(time_remaining=lambda: None)
     early = asyncio.create_task(ClusterServicer(whole).Members(cluster_pb2.MembersRequest(), context))

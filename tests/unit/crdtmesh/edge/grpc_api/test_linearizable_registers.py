@@ -26,7 +26,7 @@ SEAT = EntryKey("shops", "seat", "LWWRegister")
 LIST = EntryKey("shops", "list", "ORSet")
 
 
-async def test_change_of_which_nobody_knows_what_became_brings_a_token(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_update_with_an_unknown_outcome_returns_a_token(monkeypatch: pytest.MonkeyPatch) -> None:
     a = (await mesh(*"abc"))["a"]
     pending = PendingCalls(a)
     servicer = StateServicer(a, pending, system="shops")

@@ -118,7 +118,7 @@ async def bench() -> AsyncIterator[Bench]:
     made.engine.close()
 
 
-async def test_long_state_is_written_for_its_host_in_a_thread_and_comes_before_the_turn(
+async def test_large_state_is_encoded_in_a_thread_and_sent_before_the_turn(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     writers: list[int] = []
@@ -138,7 +138,7 @@ async def test_long_state_is_written_for_its_host_in_a_thread_and_comes_before_t
     assert ("ORSet", ELEMENTS) == values.plain_from_value(state.value)
 
 
-async def test_what_a_turn_does_much_is_worked_out_in_a_thread_and_in_the_order_of_its_turns(
+async def test_large_turn_results_are_computed_in_a_thread_in_turn_order(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     workers: list[int] = []
@@ -165,7 +165,7 @@ async def test_what_a_turn_does_much_is_worked_out_in_a_thread_and_in_the_order_
     assert ("last",) == bench.value()
 
 
-async def test_long_state_is_read_in_a_thread(bench: Bench) -> None:
+async def test_large_state_is_read_in_a_thread(bench: Bench) -> None:
     bench.engine.replica.update(KEY, added(*ELEMENTS), ticket=None, wall_ms=1_000)
     long, short = bench.call(LIST, "get"), bench.call(STOCK, "get")
     bench.engine.replica.update(KEY, added("later"), ticket=None, wall_ms=1_000)
@@ -176,7 +176,7 @@ async def test_long_state_is_read_in_a_thread(bench: Bench) -> None:
     assert [threading.get_ident()] != bench.writers
 
 
-async def test_reader_of_a_long_state_is_told_that_the_disk_has_failed(bench: Bench) -> None:
+async def test_reader_of_a_large_state_gets_the_disk_failure(bench: Bench) -> None:
     bench.engine.replica.update(KEY, added(*ELEMENTS), ticket=None, wall_ms=1_000)
     await bench.engine.committed()
     bench.engine.persisted(1 << 30, "no space left")

@@ -98,7 +98,7 @@ async def served(request: pytest.FixtureRequest) -> AsyncIterator[Served]:
         await server.stop(grace_s=0)
 
 
-async def test_calls_go_by_the_stream_once_there_were_some(served: Served) -> None:
+async def test_calls_switch_to_the_stream_after_the_first_few(served: Served) -> None:
     many = [str(number) for number in range(2 * IN_FLIGHT_MAX)]
 
     assert many == await asyncio.gather(*map(served.get, many))
@@ -108,7 +108,7 @@ async def test_calls_go_by_the_stream_once_there_were_some(served: Served) -> No
     assert 0 < left_s <= 5
 
 
-async def test_the_node_has_the_first_calls_while_the_next_ones_are_made(
+async def test_node_receives_the_first_calls_while_the_next_are_being_made(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: list[int] = []
@@ -131,7 +131,7 @@ async def test_the_node_has_the_first_calls_while_the_next_ones_are_made(
     assert CALLS_AT_ONCE + 8 == max(sent)
 
 
-async def test_the_engine_has_a_turn_between_large_messages_that_come_together(
+async def test_engine_runs_between_large_messages_that_arrive_together(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen: list[str] = []
@@ -148,7 +148,7 @@ async def test_the_engine_has_a_turn_between_large_messages_that_come_together(
     assert ["taken", "turn"] * 2 == seen
 
 
-async def test_many_calls_of_one_moment_wait_for_the_stream(served: Served) -> None:
+async def test_simultaneous_calls_wait_for_the_stream(served: Served) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:
         served.calls, before = UnaryCalls(channel), served.words.by_grpc
         many = [str(number) for number in range(2 * IN_FLIGHT_MAX)]
@@ -158,7 +158,7 @@ async def test_many_calls_of_one_moment_wait_for_the_stream(served: Served) -> N
         served.calls.close()
 
 
-async def test_no_call_of_one_moment_is_refused_by_chance(served: Served) -> None:
+async def test_simultaneous_calls_are_never_refused_at_random(served: Served) -> None:
     async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:
         get = state_pb2_grpc.StateStub(channel).Get
         requests = [pb.GetStateRequest(key=pb.StateKey(key=str(number))) for number in range(3_000)]
@@ -174,7 +174,7 @@ async def test_a_response_longer_than_a_message_comes_whole(served: Served) -> N
         assert size == len(await served.get(f"x{size}"))
 
 
-async def test_long_requests_of_one_moment_are_no_message_too_long(served: Served) -> None:
+async def test_simultaneous_large_requests_stay_below_the_message_limit(served: Served) -> None:
     words = [f"{number} {'x' * (STREAMED_BYTES_MAX - 100)}" for number in range(MESSAGE_SIZE_BYTES_MAX // 10**6 + 4)]
 
     assert words == await asyncio.gather(*(served.get(word, timeout_s=30) for word in words))
@@ -230,7 +230,7 @@ async def test_columns_that_break_the_rules_end_the_stream(served: Served, messa
         await waiting
 
 
-async def test_failures_are_those_of_a_call_by_itself(served: Served) -> None:
+async def test_failures_match_those_of_a_separate_call(served: Served) -> None:
     with pytest.raises(MailboxFull, match="völlig") as full:
         await served.get("full")
     assert "not_applied" == full.value.outcome
@@ -242,7 +242,7 @@ async def test_failures_are_those_of_a_call_by_itself(served: Served) -> None:
     assert "still there" == await served.get("still there")
 
 
-async def test_each_call_is_judged_by_itself(served: Served) -> None:
+async def test_each_call_is_authorized_separately(served: Served) -> None:
     with pytest.raises(Forbidden):
         await served.get("page", metadata=(("origin", "https://elsewhere.example"),))
     assert "own" == await served.get("own")

@@ -31,7 +31,7 @@ async def _settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_what_gathers_during_a_write_is_the_next_message() -> None:
+async def test_data_queued_during_a_write_forms_the_next_message() -> None:
     stream = Stream()
     pump = Pump(stream.write, _joined)
     running = asyncio.create_task(pump.run())
@@ -47,7 +47,7 @@ async def test_what_gathers_during_a_write_is_the_next_message() -> None:
     running.cancel()
 
 
-async def test_a_reader_that_is_too_slow_leaves_no_room_until_it_has_caught_up() -> None:
+async def test_slow_reader_applies_backpressure_until_it_catches_up() -> None:
     stream = Stream()
     pump = Pump(stream.write, _joined)
     running = asyncio.create_task(pump.run())
@@ -66,7 +66,7 @@ async def test_a_reader_that_is_too_slow_leaves_no_room_until_it_has_caught_up()
     running.cancel()
 
 
-async def test_there_is_room_up_to_the_bound() -> None:
+async def test_pump_accepts_data_up_to_its_limit() -> None:
     pump = Pump(Stream().write, _joined)
     pump.put("as much as may be queued", QUEUED_BYTES_MAX)
 
@@ -97,7 +97,7 @@ async def test_an_idle_pump_ends_at_once() -> None:
     await asyncio.wait_for(running, 1)
 
 
-async def test_what_an_ended_stream_still_owed_leaves_memory() -> None:
+async def test_ended_stream_frees_its_queued_data() -> None:
     pump: Pump[set[str]] = Pump(Stream().write, lambda items: ["message"])
     running = asyncio.create_task(pump.run())
     pump.put({"is being written"}, 1)

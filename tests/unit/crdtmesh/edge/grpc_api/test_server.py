@@ -60,7 +60,7 @@ class Slow(state_pb2_grpc.StateServicer):
         return state_pb2.GetStateResponse(found=True)
 
 
-async def test_the_end_waits_for_calls_and_not_for_streams(tmp_path: Path) -> None:
+async def test_shutdown_waits_for_calls_and_not_for_streams(tmp_path: Path) -> None:
     slow, dismissed = Slow(), asyncio.Event()
     service = Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, slow), dismissed.set)
     server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"))
@@ -113,7 +113,7 @@ class Refusing(state_pb2_grpc.StateServicer):
 
 @pytest.mark.usefixtures("no_collector")
 @pytest.mark.parametrize("is_stream", [False, True])
-async def test_refused_request_leaves_memory_with_its_call(tmp_path: Path, is_stream: bool) -> None:
+async def test_refused_request_is_freed_with_its_call(tmp_path: Path, is_stream: bool) -> None:
     refusing = Refusing()
     service = Service("crdtmesh.v1.State", partial(state_pb2_grpc.add_StateServicer_to_server, refusing))
     server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"))

@@ -82,7 +82,7 @@ async def _happened(event: asyncio.Event) -> None:
         await event.wait()
 
 
-async def test_messages_of_a_program_on_this_machine_go_past_grpc(served: Served, channel: Any) -> None:
+async def test_local_messages_bypass_grpc(served: Served, channel: Any) -> None:
     stream = await served.open(channel)
 
     assert await _echoed(stream, 1, 2)
@@ -99,7 +99,7 @@ async def test_a_refusal_comes_as_the_status_of_the_call(served: Served, channel
         await stream.read()
 
 
-async def test_who_may_not_open_a_stream_is_told_at_once(served: Served, channel: Any) -> None:
+async def test_unauthorized_stream_is_refused_at_once(served: Served, channel: Any) -> None:
     def invoke(metadata: Any) -> Any:
         of_a_page = (*metadata, ("origin", "https://elsewhere.example"))
         return actors_pb2_grpc.ActorsStub(channel).InvokeStream(metadata=of_a_page)
@@ -162,7 +162,7 @@ async def test_a_key_is_good_for_one_connection_and_one_stream(served: Served, c
         writer.close()
 
 
-async def test_a_node_without_a_place_for_the_socket_serves_by_grpc() -> None:
+async def test_node_falls_back_to_grpc_if_it_cannot_create_the_socket() -> None:
     with tempfile.TemporaryDirectory(prefix="cut") as folder:
         served = Served(Path(folder))
         served.path = Path(folder) / ("n" * (105 - len(folder)))
@@ -174,7 +174,7 @@ async def test_a_node_without_a_place_for_the_socket_serves_by_grpc() -> None:
     assert 1 == served.echo.by_grpc
 
 
-async def test_sockets_that_can_not_be_deleted_do_not_hold_up_the_end() -> None:
+async def test_undeletable_sockets_do_not_delay_shutdown() -> None:
     with tempfile.TemporaryDirectory(prefix="cut") as folder:
         served = Served(Path(folder))
         http_path = Path(folder) / "h.sock"

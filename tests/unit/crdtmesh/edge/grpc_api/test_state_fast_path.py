@@ -145,7 +145,7 @@ def asked(name: str, *arguments: Any, key: str = "stock", kind: str = "PNCounter
         asked("increment", 1, operation_id="x" * 500),
     ],
 )
-async def test_an_update_is_answered_as_by_the_way_of_all_calls(request_: state_pb2.UpdateStateRequest) -> None:
+async def test_update_response_matches_the_general_path(request_: state_pb2.UpdateStateRequest) -> None:
     quick, other = Node(), Node()
     for _ in range(2):  # the second time some of them change nothing
         assert await other.answered(request_) == await quick.answered_quickly(request_)
@@ -157,7 +157,7 @@ def named(kind: Any, type_name: str = "PNCounter", *, key: str = "stock", **more
     return kind(key=state_pb2.StateKey(key=key, type=type_name), **{"without_token": True, **more})
 
 
-async def test_entries_are_read_changed_and_removed_as_by_the_way_of_all_calls() -> None:
+async def test_reads_updates_and_removals_match_the_general_path() -> None:
     quick, other = Node(), Node()
     for node in (quick, other):  # swaps need a majority, here of one voter
         node.engine.create_mesh()
@@ -202,7 +202,7 @@ async def test_a_read_waits_for_the_disk(node: Node) -> None:
     assert 0 == len(node.quick)
 
 
-async def test_a_read_of_what_the_disk_has_lost_fails(node: Node) -> None:
+async def test_read_of_data_that_the_disk_lost_fails(node: Node) -> None:
     node.is_slow = True
     assert node.takes(asked("increment", 1), 1)
     await node.engine.flushed()
@@ -232,14 +232,14 @@ async def test_a_read_of_what_the_disk_has_lost_fails(node: Node) -> None:
         asked("add", "x" * REST_BYTES_MAX, kind="ORSet"),
     ],
 )
-async def test_what_has_to_wait_or_to_be_refused_is_left_to_it(node: Node, request_: Any) -> None:
+async def test_waiting_or_refused_requests_are_left_to_the_general_path(node: Node, request_: Any) -> None:
     assert await node.answered_quickly(request_) is None
     assert 0 == len(node.quick)
     assert node.quick.begin("/crdtmesh.v1.State/Update", b"\xff") is None
     assert node.quick.begin("/crdtmesh.v1.Cluster/Status", b"") is None
 
 
-async def test_nobody_is_answered_who_does_not_wait_any_more(node: Node) -> None:
+async def test_cancelled_request_gets_no_response(node: Node) -> None:
     assert node.takes(asked("increment", 1), 1)
     node.quick.cancel(1)
     assert 0 == len(node.quick)
@@ -247,7 +247,7 @@ async def test_nobody_is_answered_who_does_not_wait_any_more(node: Node) -> None
     assert node.answers.empty()
 
 
-async def test_each_row_is_judged_by_the_role_and_the_rate_of_its_caller() -> None:
+async def test_each_row_is_checked_against_the_role_and_rate_of_its_caller() -> None:
     def allowed(role: str, count: int) -> int:
         """Returns how many of `count` updates take the fast path. The general path rejects the rest."""
         token = _CURRENT.set(Principal(role, "mary"))

@@ -140,7 +140,7 @@ async def test_a_body_may_come_in_pieces(at: int) -> None:
     assert [b"x" * 3_000, b"y"] == await link.send(data[:at], data[at : at + 500], data[at + 500 :] + post(b"y"))
 
 
-async def test_an_unusual_request_goes_to_the_successor_with_all_behind_it() -> None:
+async def test_unusual_request_goes_to_the_successor_with_all_later_bytes() -> None:
     link = Link()
     unusual = post(b"b", b"Expect: 100-continue") + post(b"c")
 
@@ -170,7 +170,7 @@ async def test_a_connection_that_ends_cancels_its_request() -> None:
     assert not link.server.there
 
 
-async def test_little_more_is_taken_in_while_one_is_served() -> None:
+async def test_little_input_is_buffered_while_a_request_is_served() -> None:
     link = Link()
     link.server.may_answer.clear()
     await link.send(post(b"a"), post(b"x" * UNREAD_SIZE_BYTES_MAX))
@@ -182,7 +182,7 @@ async def test_little_more_is_taken_in_while_one_is_served() -> None:
     assert link.transport.has_reader
 
 
-async def test_who_does_not_read_is_not_answered_further() -> None:
+async def test_client_that_does_not_read_gets_no_further_responses() -> None:
     link = Link()
     link.connection.pause_writing()
     assert [] == await link.send(post(b"a"))
@@ -192,7 +192,7 @@ async def test_who_does_not_read_is_not_answered_further() -> None:
     assert [b"a"] == await link.send()
 
 
-async def test_who_does_not_read_does_not_hold_up_the_end() -> None:
+async def test_client_that_does_not_read_does_not_delay_shutdown() -> None:
     link = Link()
     link.connection.pause_writing()
     link.connection.close()
@@ -200,7 +200,7 @@ async def test_who_does_not_read_does_not_hold_up_the_end() -> None:
     assert link.transport.is_aborted
 
 
-async def test_who_has_gone_gets_no_answer() -> None:
+async def test_disconnected_client_gets_no_response() -> None:
     link = Link()
 
     assert [] == await link.send(post(b"gone"))
@@ -226,7 +226,7 @@ async def test_nothing_is_written_once_the_connection_closes() -> None:
     assert [b"", b"1\r\n1\r\n"] == link.transport.written
 
 
-async def test_a_fault_of_ours_is_told(caplog: pytest.LogCaptureFixture) -> None:
+async def test_internal_error_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     link = Link()
 
     assert [b"the node failed; see its log", b"a"] == await link.send(post(b"fail"), post(b"a"))

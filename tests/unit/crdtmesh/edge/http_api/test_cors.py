@@ -20,7 +20,7 @@ from crdtmesh.edge.http_api.request import Request
         ("https://shop.example:8443", "https://shop.example:8443"),
     ],
 )
-def test_an_origin_counts_as_browsers_send_it(setting: str, sent: str) -> None:
+def test_origin_is_matched_as_browsers_send_it(setting: str, sent: str) -> None:
     request = cast("Request", SimpleNamespace(headers={"Origin": sent}))
 
     assert ("Access-Control-Allow-Origin", sent) in CorsPolicy([setting]).fields(request)

@@ -35,14 +35,14 @@ def check(host: str | None, *, origin: str | None = None, at: Any = LOOPBACK) ->
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1:9001", "localhost:9001", "LocalHost", "0.0.0.0:9001", "[::1]:9001", None])
-def test_what_sdks_call_the_node_is_let_in(host: str | None) -> None:
+def test_host_names_that_sdks_use_are_accepted(host: str | None) -> None:
     check(host)
 
 
 @pytest.mark.parametrize(
     "host", ["evil.example:9001", "evil.example", "127.0.0.1.evil.example", "localhost.evil:1", "[::1"]
 )
-def test_a_name_that_leads_to_loopback_is_kept_out(host: str) -> None:
+def test_foreign_name_that_resolves_to_loopback_is_refused(host: str) -> None:
     with pytest.raises(Forbidden, match="Host"):
         check(host)
     with pytest.raises(Forbidden, match="Host"):
@@ -52,7 +52,7 @@ def test_a_name_that_leads_to_loopback_is_kept_out(host: str) -> None:
 
 
 @pytest.mark.parametrize("at", ["/run/http.sock", b"", ("10.0.0.7", 9001)])
-def test_beyond_loopback_and_on_a_unix_socket_names_are_free(at: Any) -> None:
+def test_any_host_name_is_accepted_beyond_loopback_and_on_a_unix_socket(at: Any) -> None:
     check("mesh.example", at=at)
 
 
@@ -84,14 +84,14 @@ UNIX = "/run/http.sock"
         (UNIX, None, False),
     ],
 )
-def test_who_is_on_another_machine_is_told(at: Any, peer: Any, expected: bool) -> None:
+def test_remote_client_is_detected(at: Any, peer: Any, expected: bool) -> None:
     request = make_mocked_request("POST", "/api/v1/system", transport=Socket(at, peer))
 
     assert expected is is_remote(request)
 
 
 @pytest.mark.parametrize(("at", "is_local"), [(UNIX, True), (LOOPBACK, False), (("10.0.0.7", 9001), False)])
-def test_only_a_unix_socket_makes_local(at: Any, is_local: bool) -> None:
+def test_only_a_unix_socket_counts_as_local(at: Any, is_local: bool) -> None:
     request = make_mocked_request("POST", "/api/v1/system", transport=Socket(at))
 
     with nullcontext() if is_local else pytest.raises(Refused):
@@ -100,7 +100,7 @@ def test_only_a_unix_socket_makes_local(at: Any, is_local: bool) -> None:
 
 @pytest.mark.parametrize("at", [UNIX, LOOPBACK])
 @pytest.mark.parametrize("field", PROXY_FIELDS)
-def test_who_comes_by_a_proxy_is_no_local_operator(field: str, at: Any) -> None:
+def test_proxied_client_is_not_a_local_operator(field: str, at: Any) -> None:
     entry = TokenEntry(name="shop", role="client", hash=hash_of("text"), expires_s=100)
     access = Access("shops", tokens=lambda: {entry.hash: entry}, wall_s=lambda: 10.0)
 
@@ -123,7 +123,7 @@ def test_who_comes_by_a_proxy_is_no_local_operator(field: str, at: Any) -> None:
     assert "local" == str(current())
 
 
-def test_where_everyone_may_enter_a_proxy_changes_nothing() -> None:
+def test_proxy_makes_no_difference_on_an_open_endpoint() -> None:
     request = make_mocked_request(
         "POST", "/api/v1/system", headers={"Via": "1.1 a"}, transport=Socket(("10.0.0.7", 9001))
     )
@@ -131,7 +131,7 @@ def test_where_everyone_may_enter_a_proxy_changes_nothing() -> None:
     enter(Access("shops", is_public=True), "http/system", request)
 
 
-def test_who_has_gone_is_nobody() -> None:
+def test_closed_connection_is_not_treated_as_local() -> None:
     """A closed transport may report no address, just like a Unix socket."""
     request = make_mocked_request("POST", "/api/v1/system", transport=Socket(None))
 

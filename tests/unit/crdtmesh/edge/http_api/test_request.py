@@ -57,7 +57,7 @@ def test_a_usual_request_is_read() -> None:
         USUAL.replace(b"system", b"s" * HEAD_SIZE_BYTES_MAX),
     ],
 )
-def test_others_are_not(data: bytes) -> None:
+def test_unusual_requests_are_declined(data: bytes) -> None:
     assert read_head(data, body_size_bytes_max=BODY_MAX) is None
 
 

@@ -81,7 +81,9 @@ class Sockets:
         raise ConnectionResetError("the page was closed")
 
 
-async def test_page_that_closes_in_the_handshake_is_no_fault(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_client_that_closes_during_the_handshake_causes_no_error(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     server = HttpServer(cast("HttpApi", Api()), on_rejected=lambda *_: None, sockets=Sockets())
     await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "http.sock")
     try:
@@ -103,7 +105,7 @@ async def test_idle_connections_are_closed(server: Server) -> None:
     assert [False, True, False] == [each.is_closed for each in (new, old, busy)]
 
 
-async def test_half_a_request_goes_to_who_waits_for_the_rest(server: Server) -> None:
+async def test_partial_request_goes_to_the_general_server(server: Server) -> None:
     _, transport = server.open(idle_s=SWEEP_INTERVAL_S + 1, data=post(b"abc")[:-1])
     server.connections.sweep()
 
@@ -119,7 +121,7 @@ async def test_a_unix_socket_is_not_shut_out_by_the_network(server: Server) -> N
     assert not here.is_closed
 
 
-async def test_where_not_everyone_may_enter_a_long_body_is_left_to_who_asks_first(server: Server) -> None:
+async def test_large_body_on_a_guarded_endpoint_is_left_to_the_general_server(server: Server) -> None:
     server.api.is_open = False
     connections = Connections(cast("HttpApi", server.api), lambda *_: None, handler=server.refuse)
     transport = Transport()

@@ -72,7 +72,7 @@ async def test_an_allowed_network_is_called_on_its_ports(host: str, allowed: str
         "::a9fe:a9fe",
     ],
 )
-async def test_no_setting_allows_what_no_user_function_is(host: str) -> None:
+async def test_no_setting_allows_a_forbidden_address(host: str) -> None:
     with pytest.raises(CallbackRefused, match="no user function is called there"):
         await policy(*EVERYTHING).target(host, 8090)
 
@@ -113,13 +113,13 @@ async def test_the_nodes_own_ports_are_never_called(host: str) -> None:
 
 
 @pytest.mark.parametrize("port", [-1, 0, 65_536])
-async def test_a_port_that_can_not_be_is_refused(port: int) -> None:
+async def test_invalid_port_is_refused(port: int) -> None:
     with pytest.raises(CallbackRefused, match="1 to 65535"):
         await policy().target("127.0.0.1", port)
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1", "::ffff:127.0.0.1", "app"])
-async def test_another_machine_can_not_have_this_one_call_itself(host: str) -> None:
+async def test_remote_client_cannot_register_a_loopback_callback(host: str) -> None:
     here = policy("10.0.0.0/8", names={"app": ["10.0.0.1", "127.0.0.1"]})
 
     with pytest.raises(CallbackRefused, match="came from another"):
@@ -135,7 +135,7 @@ async def test_each_address_of_a_name_must_be_allowed() -> None:
         await policy(names=names).target("rebinding.example", 8090)
 
 
-async def test_a_name_that_changes_its_mind_changes_nothing() -> None:
+async def test_dns_rebinding_has_no_effect() -> None:
     names = {"rebinding.example": ["127.0.0.1"]}
     target = await policy(names=names).target("rebinding.example", 8090)
     names["rebinding.example"] = ["169.254.169.254"]
@@ -150,7 +150,7 @@ async def test_a_real_name_is_resolved() -> None:
     assert {"127.0.0.1", "::1"} >= set(target.addresses) != set()
 
 
-async def test_a_name_that_is_none_is_refused() -> None:
+async def test_invalid_name_is_refused() -> None:
     with pytest.raises(CallbackRefused, match="can't be resolved"):
         await CallbackPolicy((), frozenset).target("nowhere.invalid", 8090)
 

@@ -83,7 +83,7 @@ class Function:
         self.connections -= 1
 
 
-async def test_a_call_that_came_and_went_within_one_batch_is_not_made() -> None:
+async def test_call_cancelled_within_its_batch_is_not_made() -> None:
     engine: Any = Engine()
     outcomes: list[str] = []
     target = Target("127.0.0.1", 1, ("127.0.0.1",))
@@ -140,7 +140,7 @@ class LongEntry:
         return ("milk",)
 
 
-async def test_long_state_is_written_for_a_user_function_in_a_thread() -> None:
+async def test_large_state_is_encoded_for_a_user_function_in_a_thread() -> None:
     function, engine, entry = Function(), Engine(), LongEntry()
     await function.start()
     target = Target("127.0.0.1", function.port, ("127.0.0.1",))

@@ -27,7 +27,7 @@ class Node(Engine):
         """Does nothing, as if the node already knew the definitions."""
 
 
-async def test_a_user_function_whose_name_has_no_address_at_the_start_is_called_once_it_has(
+async def test_unresolvable_user_function_is_called_once_its_name_resolves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hosts, "RESOLVE_PERIOD_S", 0.001)

@@ -31,7 +31,7 @@ def read(folder: Path) -> dict[str, dict[str, dict[str, str]]]:
     }
 
 
-def test_nothing_was_registered_yet(tmp_path: Path) -> None:
+def test_first_run_has_no_registrations(tmp_path: Path) -> None:
     assert {} == read(tmp_path)
 
 
@@ -52,7 +52,7 @@ def test_a_later_registration_replaces_its_actors_and_keeps_the_others(tmp_path:
     assert {WHERE: {"shops": {"till": "close", "door": "open"}, "banks": {"safe": "lock"}}} == read(tmp_path)
 
 
-def test_what_a_program_had_in_an_earlier_run_goes_with_its_next_registration(tmp_path: Path) -> None:
+def test_new_registration_replaces_the_actors_of_an_earlier_run(tmp_path: Path) -> None:
     Registrations(NodeFiles(tmp_path)).add(WHERE, request("shops", till="sell"))
     Registrations(NodeFiles(tmp_path)).load()
     later = Registrations(NodeFiles(tmp_path))
@@ -63,7 +63,7 @@ def test_what_a_program_had_in_an_earlier_run_goes_with_its_next_registration(tm
     assert {WHERE: {"shops": {"door": "open", "bell": "ring"}}} == read(tmp_path)
 
 
-def test_who_registered_from_another_machine_is_remembered_as_that(tmp_path: Path) -> None:
+def test_remote_registration_is_remembered_as_remote(tmp_path: Path) -> None:
     Registrations(NodeFiles(tmp_path)).add("app:8091", request("shops", till="sell"), is_remote=True)
     later = Registrations(NodeFiles(tmp_path))
     later.load()
@@ -83,7 +83,7 @@ def test_the_file_of_earlier_builds_is_read(tmp_path: Path) -> None:
     assert {WHERE: {"shops": {"till": "sell"}}} == read(tmp_path)
 
 
-def test_the_same_again_writes_nothing(tmp_path: Path) -> None:
+def test_identical_registration_writes_nothing(tmp_path: Path) -> None:
     kept = Registrations(NodeFiles(tmp_path))
     kept.add(WHERE, request("shops", till="sell"))
     (tmp_path / HTTP_HOSTS).unlink()

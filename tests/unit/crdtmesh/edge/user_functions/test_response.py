@@ -52,13 +52,13 @@ def test_without_a_length_the_end_of_the_connection_ends_the_answer() -> None:
     assert Answer(200, b"hello", False) == read(OK + b"\r\nhel", b"lo", is_ended=True)
 
 
-def test_an_answer_is_not_there_before_its_end() -> None:
+def test_response_is_incomplete_before_its_end() -> None:
     assert None is read(OK + b"Content-Length: 5\r\n\r\nhell")
     assert None is read(OK + b"\r\nhello")
     assert None is read(OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
 
 
-def test_no_answer_at_all_is_none() -> None:
+def test_empty_input_gives_no_response() -> None:
     assert None is read(is_ended=True)
 
 
@@ -95,7 +95,7 @@ def test_no_answer_at_all_is_none() -> None:
         OK + b"\r\n" + b"x" * (BODY_MAX + 1),
     ],
 )
-def test_what_is_no_answer_or_too_much_is_refused(data: bytes) -> None:
+def test_invalid_or_oversized_response_is_refused(data: bytes) -> None:
     with pytest.raises(MalformedAnswer):
         read(data, is_ended=True)
 

@@ -74,7 +74,7 @@ async def test_what_the_node_offers_is_written_with_its_start(bench: Bench) -> N
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
-async def test_a_refused_announcement_is_told(bench: Bench) -> None:
+async def test_refused_announcement_is_reported(bench: Bench) -> None:
     bench.engine.replica.persist_failed(0, "disk full")
     refusals: list[str] = []
 
@@ -91,7 +91,7 @@ async def test_delayed_calls_are_not_read_as_announcements(bench: Bench, monkeyp
     assert [] == changes
 
 
-async def test_a_node_contradicts_an_earlier_run_of_its_own_whose_clock_was_ahead(bench: Bench) -> None:
+async def test_node_overrides_an_earlier_run_whose_clock_was_ahead(bench: Bench) -> None:
     announcer = _announcer(bench)
     announcer.announce()
     earlier = announcement(OTHER, [CART])
@@ -115,7 +115,7 @@ async def test_two_nodes_with_one_name_stop_overwriting_each_others_announcement
     assert OTHER.hex() == announcer.announcements.start_of("a")
 
 
-async def test_a_node_with_nothing_to_say_lets_an_earlier_run_have_the_last_word(bench: Bench) -> None:
+async def test_node_with_nothing_to_announce_does_not_override_an_earlier_run(bench: Bench) -> None:
     announcer = _announcer(bench)
     bench.engine.replica.update(entry_key("a"), [announcement(OTHER, [CART])], ticket=None, wall_ms=9_000)
 
@@ -164,7 +164,7 @@ async def test_voter_that_is_away_and_never_said_that_it_compares_ballots_is_wai
     assert [] == announcer.awaits
 
 
-async def test_calls_are_kept_in_states_once_all_that_offer_actors_understand_it(bench: Bench) -> None:
+async def test_outbox_calls_are_embedded_once_all_hosting_nodes_support_them(bench: Bench) -> None:
     said: Any = announcement(OTHER, [CART]).arguments[0]
     older = {name: value for name, value in said.items() if name != "calls"}
     bench.engine.replica.update(NON_VOTERS_KEY, [Operation("add", ("laptop",))], ticket=None, wall_ms=500)
@@ -180,7 +180,7 @@ async def test_calls_are_kept_in_states_once_all_that_offer_actors_understand_it
     assert [] == announcer.forgetful
 
 
-async def test_other_work_waits_for_nodes_that_keep_calls_but_do_none(bench: Bench) -> None:
+async def test_other_durable_work_waits_for_nodes_that_support_only_durable_calls(bench: Bench) -> None:
     announcer = _announcer(bench)
     kernel = bench.engine.runtime._kernel
     announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.WORK}})

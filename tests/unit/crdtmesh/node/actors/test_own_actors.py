@@ -41,9 +41,7 @@ async def test_a_node_that_is_to_stop_does_not_wait_for_an_import(actors: OwnAct
         await trying
 
 
-async def test_turns_that_had_their_time_while_the_node_drained_get_no_more(
-    actors: OwnActors, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_turns_get_no_further_time_after_the_drain(actors: OwnActors, monkeypatch: pytest.MonkeyPatch) -> None:
     """A stopped container has only ten seconds, and the node has more to do after stopping the host."""
     had: list[float] = []
 

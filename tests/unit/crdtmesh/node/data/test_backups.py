@@ -88,7 +88,7 @@ def test_a_directory_belongs_to_its_restore_until_that_is_done(directory: Path, 
     assert {DATABASE_NAME, LOCK_NAME} == {path.name for path in new.iterdir()}
 
 
-def test_a_backup_that_rotted_leaves_no_directory(directory: Path, tmp_path: Path) -> None:
+def test_corrupt_backup_leaves_no_directory(directory: Path, tmp_path: Path) -> None:
     back_up(directory, tmp_path / "file")
     with sqlite3.connect(tmp_path / "file") as connection:
         connection.execute("UPDATE log SET checksum = checksum + 1")
@@ -105,7 +105,7 @@ def test_restore_refuses_another_cluster_s_backup(directory: Path, tmp_path: Pat
     assert not (tmp_path / "new").exists()
 
 
-def test_of_two_backups_into_one_file_at_once_the_first_is_whole_and_the_other_is_refused(
+def test_second_concurrent_backup_to_one_file_is_refused(
     directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file, is_half_way, may_end = tmp_path / "file", threading.Event(), threading.Event()

@@ -101,7 +101,7 @@ def _live(mesh: Mesh, key: EntryKey) -> list[Any]:
     return list(entry.store.live.values())
 
 
-def test_node_that_is_away_holds_nothing_up_and_gets_all_when_it_is_back() -> None:
+def test_unreachable_node_delays_nothing_and_catches_up_later() -> None:
     mesh = connected("abc")
     mesh.enlist("a", "b", "c")
     written(mesh)
@@ -124,7 +124,7 @@ def test_node_that_is_away_holds_nothing_up_and_gets_all_when_it_is_back() -> No
     assert 14 == value.count(b"word")
 
 
-async def test_a_node_hears_of_changes_and_so_does_who_heard_before(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_compactor_and_earlier_hook_both_receive_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("crdtmesh.node.data.document_compaction.DELAY_S", 0.0)
     mesh = Mesh("a")
     heard: list[EntryKey] = []
@@ -168,7 +168,7 @@ def test_other_entries_and_running_actions_are_left_alone() -> None:
     assert 1 == nodes.pieces("a", KEYS[0])
 
 
-def test_document_that_people_write_in_is_rewritten_some_times_a_minute() -> None:
+def test_actively_edited_document_is_rewritten_a_few_times_per_minute() -> None:
     mesh = Mesh("a")
     delays: list[float] = []
     timers: list[Callable[[], None]] = []
@@ -189,7 +189,7 @@ def test_document_that_people_write_in_is_rewritten_some_times_a_minute() -> Non
     assert [DELAY_S] * 3 == delays
 
 
-async def test_long_document_is_rewritten_in_a_thread() -> None:
+async def test_large_document_is_rewritten_in_a_thread() -> None:
     mesh = Mesh("a", options=ReplicationOptions(offload_bytes_min=300))
     replica, worked_out = mesh["a"].replica, asyncio.Event()
 

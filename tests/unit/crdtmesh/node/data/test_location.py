@@ -32,15 +32,13 @@ MEMORY = r"41 23 0:60 / /run/my\040data rw - tmpfs tmpfs rw"
         ([], "/data", False),
     ],
 )
-def test_a_directory_goes_with_its_node_where_nothing_keeps_it(
-    tmp_path: Path, mounts: list[str], directory: str, expected: bool
-) -> None:
+def test_ephemeral_directory_is_detected(tmp_path: Path, mounts: list[str], directory: str, expected: bool) -> None:
     (tmp_path / "proc/self").mkdir(parents=True)
     (tmp_path / "proc/self/mountinfo").write_text("\n".join(mounts))
     assert expected is goes_with_node(Path(directory), root=tmp_path)
 
 
-def test_a_renamed_host_is_told_of_the_directory_that_it_had(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_renamed_host_gets_a_hint_about_its_old_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
     for name, cluster in (("kitchen", "crdtmesh"), ("cellar", "other")):
         store = SqliteStore(
@@ -78,9 +76,7 @@ def test_a_directory_of_another_user_beside_it_keeps_no_node_from_starting(
     assert "" == data_elsewhere(NodeConfig())
 
 
-def test_a_disk_that_is_nearly_full_is_told_of_before_it_refuses_a_write(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nearly_full_disk_is_reported_before_a_write_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def with_blocks(free: int, of: int = 1 << 20) -> None:
         found = os.statvfs_result((4096, 4096, of, free, free, 0, 0, 0, 0, 255))
         monkeypatch.setattr(os, "statvfs", lambda _: found)

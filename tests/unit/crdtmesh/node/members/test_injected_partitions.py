@@ -86,7 +86,7 @@ async def test_partition_blocks_all_messages_until_it_heals(
     await here.closing.aclose()
 
 
-async def test_a_node_hears_that_its_supervisor_has_gone(control: tuple[socket.socket, InjectedPartitions]) -> None:
+async def test_node_detects_that_its_supervisor_has_gone(control: tuple[socket.socket, InjectedPartitions]) -> None:
     ours, cuts = control
     end = End("a", cuts)
     ours.close()
@@ -104,5 +104,5 @@ def test_gossip_sends_nothing_to_partitioned_peers(control: tuple[socket.socket,
     assert "_PartitionedTransport" == type(cuts.transport(gossip.Endpoint("127.0.0.1", 0))).__name__
 
 
-def test_no_setting_pulls_a_cable() -> None:
+def test_no_setting_can_inject_a_partition() -> None:
     assert not [field.name for field in dataclasses.fields(NodeConfig) if "cut" in field.name]

@@ -32,7 +32,7 @@ class Mesh:
         return self.lags.of_peers({"p"}).get("p")
 
 
-async def test_a_peer_lacks_what_it_has_not_applied_since_this_node_had_it() -> None:
+async def test_lag_counts_unapplied_events_from_when_this_node_had_them() -> None:
     mesh = Mesh()
     mesh.here, mesh.there = {A: 5, B: 3}, {A: 5, B: 3}
     assert Lag(0, 0) == await mesh.look()
@@ -46,7 +46,7 @@ async def test_a_peer_lacks_what_it_has_not_applied_since_this_node_had_it() -> 
     assert Lag(0, 0) == await mesh.look()
 
 
-async def test_a_peer_that_never_answered_has_no_lag_that_is_known_until_it_is_dead() -> None:
+async def test_silent_peer_has_an_unknown_lag_until_it_is_dead() -> None:
     mesh = Mesh()
     mesh.there = None
 
@@ -57,7 +57,7 @@ async def test_a_peer_that_never_answered_has_no_lag_that_is_known_until_it_is_d
     assert {"p": Lag(2, 0)} == mesh.lags.of_peers({"p"}, dead={"p"})  # a dead peer cannot have received any later event
 
 
-async def test_a_dead_peer_lacks_at_least_what_came_since_it_was_heard() -> None:
+async def test_dead_peer_lacks_at_least_the_events_since_its_last_response() -> None:
     mesh = Mesh()
     mesh.here = mesh.there = {A: 5}
     await mesh.look()
@@ -69,7 +69,7 @@ async def test_a_dead_peer_lacks_at_least_what_came_since_it_was_heard() -> None
     assert {"p": Lag(3, 0)} == mesh.lags.of_peers({"p"}, dead={"p"})
 
 
-async def test_more_runs_than_an_answer_holds_are_compared_by_their_sum() -> None:
+async def test_too_many_replica_ids_are_compared_by_their_sum() -> None:
     mesh = Mesh()
     mesh.here = {number.to_bytes(4, "big"): 2 for number in range(RUNS_MAX + 40)}
     mesh.there = {**mesh.here, (0).to_bytes(4, "big"): 1}
@@ -79,7 +79,7 @@ async def test_more_runs_than_an_answer_holds_are_compared_by_their_sum() -> Non
 
 
 @pytest.mark.parametrize("answer", [b"", b"\xc1", b"\x01", msgpack.packb({1: 2}), msgpack.packb({b"a": "b"}), b"\x81"])
-async def test_an_answer_that_is_none_changes_nothing(answer: bytes) -> None:
+async def test_invalid_response_changes_nothing(answer: bytes) -> None:
     async def ask(*_: object) -> Mapping[str, bytes]:
         return {"p": answer}
 
@@ -90,7 +90,7 @@ async def test_an_answer_that_is_none_changes_nothing(answer: bytes) -> None:
     assert {} == lags.of_peers({"p"})
 
 
-async def test_what_a_peer_said_before_does_not_count_where_its_word_is_needed_now() -> None:
+async def test_explicit_poll_ignores_earlier_responses_of_a_peer() -> None:
     """The peer may have lost its disk since its last response."""
     mesh = Mesh()
     mesh.here, mesh.there = {A: 5}, {A: 5}

@@ -104,9 +104,7 @@ async def test_members_say_when_they_were_last_heard(tmp_path: Path) -> None:
         await node.aclose()
 
 
-async def test_the_look_for_the_own_address_outlasts_too_many_open_files(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_own_address_check_survives_too_many_open_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "OWN_CHECK_S", 0)
     config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)

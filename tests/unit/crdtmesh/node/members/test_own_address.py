@@ -41,7 +41,7 @@ def test_an_address_of_another_machine_is_refused_by_its_setting() -> None:
 
 
 @pytest.mark.parametrize("version", [4, 6])
-def test_an_address_that_others_reach_is_guessed_or_asked_for(version: int) -> None:
+def test_advertised_address_is_guessed_or_requested(version: int) -> None:
     found = {ipaddress.ip_address(address) for address in addresses()}
     reachable = {each for each in found if each.version == version and not (each.is_loopback or each.is_link_local)}
 

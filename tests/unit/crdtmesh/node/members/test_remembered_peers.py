@@ -52,7 +52,7 @@ async def test_peers_of_the_last_run_are_offered_but_not_this_node(tmp_path: Pat
     assert ["127.0.0.1:5", "[::1]:7"] == await offered(tmp_path)
 
 
-async def test_the_last_ones_stay_when_everybody_has_gone(tmp_path: Path) -> None:
+async def test_last_peers_are_kept_when_all_peers_have_gone(tmp_path: Path) -> None:
     peers = await remember(tmp_path, ("b", "127.0.0.1:5"))
     peers.note([])
     assert ["127.0.0.1:5"] == await offered(tmp_path)
@@ -81,7 +81,7 @@ async def test_a_large_mesh_is_remembered_in_part(tmp_path: Path) -> None:
     assert PEERS_MAX == len(await offered(tmp_path))
 
 
-async def test_who_leaves_forgets_them_and_remembers_nobody_more(tmp_path: Path) -> None:
+async def test_leaving_node_forgets_its_peers_and_records_no_more(tmp_path: Path) -> None:
     peers = await remember(tmp_path, ("b", "127.0.0.1:5"))
     await peers.forget()
     peers.note([("c", "127.0.0.1:6")])
@@ -123,19 +123,19 @@ def test_write_in_flight_does_not_outlive_the_leave(tmp_path: Path, monkeypatch:
         '{"peers": {"b": ["x"]}}',
     ],
 )
-async def test_a_file_that_is_none_of_ours_is_left_aside(tmp_path: Path, text: str) -> None:
+async def test_foreign_file_is_ignored(tmp_path: Path, text: str) -> None:
     (tmp_path / PEERS).write_text(text)
     assert [] == await offered(tmp_path)
     await remember(tmp_path, ("b", "127.0.0.1:5"))
     assert ["127.0.0.1:5"] == await offered(tmp_path)
 
 
-async def test_an_address_that_is_none_is_left_out(tmp_path: Path) -> None:
+async def test_invalid_address_is_skipped(tmp_path: Path) -> None:
     names = ["", "x", "host:80", "127.0.0.1:0", "127.0.0.1:99999", "300.0.0.1:5", "127.0.0.1:5"]
     (tmp_path / PEERS).write_text(json.dumps({"peers": {str(at): name for at, name in enumerate(names)}}))
     assert ["127.0.0.1:5"] == await offered(tmp_path)
 
 
-async def test_a_folder_that_takes_no_file_is_no_reason_to_end(tmp_path: Path) -> None:
+async def test_unwritable_folder_does_not_stop_the_node(tmp_path: Path) -> None:
     await remember(tmp_path / "missing", ("b", "127.0.0.1:5"))
     assert [] == await offered(tmp_path / "missing")

@@ -121,7 +121,7 @@ def asks(engine: Engine, earlier: list[str]) -> None:
     engine.hooks.rights_wanted = requests.ask
 
 
-async def test_the_first_who_lacks_rights_of_an_earlier_run_has_them_taken_back_and_waits() -> None:
+async def test_first_update_that_lacks_earlier_rights_reclaims_them_and_waits() -> None:
     engine = engines("a")["a"]
     enlist(engine, "a")
     leave_behind(engine, FIRST, 10)
@@ -142,7 +142,7 @@ async def test_a_counter_in_the_middle_of_a_turn_is_taken_back_after_it() -> Non
 
 
 @pytest.mark.parametrize("operation_id", ["", "once"])
-async def test_a_node_without_rights_gets_some_for_its_next_try(operation_id: str) -> None:
+async def test_node_without_rights_gets_some_for_its_next_attempt(operation_id: str) -> None:
     both = engines("a", "b")
     for engine in both.values():
         asks(engine, [])

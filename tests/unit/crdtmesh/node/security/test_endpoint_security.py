@@ -44,7 +44,7 @@ def is_let_in(certificate: Path, server: ssl.SSLContext) -> bool:
     return ends[1].getpeercert() is not None
 
 
-def test_a_replaced_authority_shuts_out_whom_it_had_signed(tmp_path: Path) -> None:
+def test_replaced_authority_locks_out_its_certificates(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     old, new = Authority.new("home", now=NOW), Authority.new("home", now=NOW)
     authority, own = tmp_path / "authority.pem", tmp_path / "a.pem"

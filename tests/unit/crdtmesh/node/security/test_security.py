@@ -51,7 +51,7 @@ def _commands(error: ConfigError) -> list[str]:
     return [line.strip() for line in str(error).splitlines() if line.startswith("  crdtmesh ")]
 
 
-def test_a_node_beyond_loopback_without_identity_is_told_two_commands_that_make_one(machine: Machine) -> None:
+def test_exposed_node_without_an_identity_is_shown_two_commands_that_create_one(machine: Machine) -> None:
     with pytest.raises(ConfigError, match="beyond loopback") as refused:
         machine.node(bind=EXPOSED)
     commands = _commands(refused.value)
@@ -68,7 +68,7 @@ def test_a_node_beyond_loopback_without_identity_is_told_two_commands_that_make_
 
 
 @pytest.mark.parametrize("settings", [{}, {"api_bind": EXPOSED}])
-def test_a_renamed_host_is_told_its_old_name_before_it_makes_itself_a_new_node(
+def test_renamed_host_is_shown_its_old_name_before_it_becomes_a_new_node(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, settings: dict[str, str]
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
@@ -155,7 +155,7 @@ def test_a_path_that_was_given_has_to_exist(machine: Machine, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("text", ["", "zz", "00"])
-def test_a_spoilt_secret_is_refused(machine: Machine, text: str) -> None:
+def test_corrupt_secret_is_refused(machine: Machine, text: str) -> None:
     machine.whole()
     (machine.folder / "cluster.secret").write_text(text)
 
@@ -163,7 +163,7 @@ def test_a_spoilt_secret_is_refused(machine: Machine, text: str) -> None:
         machine.node()
 
 
-def test_another_secret_is_another_mesh_and_places_elsewhere(machine: Machine) -> None:
+def test_different_secret_gives_a_different_mesh_and_placement(machine: Machine) -> None:
     one = machine.whole()
     (machine.folder / "cluster.secret").write_text(secrets.token_hex(32))
     two = machine.node(bind=EXPOSED)
@@ -194,7 +194,7 @@ def test_keys_that_an_operator_changed_by_a_query_are_kept(machine: Machine) -> 
     assert bytes(32) == parse_keys((machine.folder / "gossip.keys").read_bytes())[0]
 
 
-def test_spoilt_files_leave_a_running_node_with_what_it_has(machine: Machine) -> None:
+def test_running_node_keeps_its_credentials_if_the_files_are_corrupt(machine: Machine) -> None:
     node = machine.whole()
     assert node.keyring is not None
     keys, ends = node.keyring.keys, node.expires_s
@@ -206,7 +206,7 @@ def test_spoilt_files_leave_a_running_node_with_what_it_has(machine: Machine) ->
     assert ends == node.expires_s
 
 
-def test_a_certificate_that_ends_is_announced_a_month_ahead_and_renewed_in_place(machine: Machine) -> None:
+def test_expiring_certificate_is_reported_a_month_ahead_and_renewed_in_place(machine: Machine) -> None:
     machine.whole()
     machine.run(f"certs issue kitchen --renew --days {EXPIRY_WARNING_DAYS - 1}")
     node = machine.node(bind=EXPOSED)
@@ -235,9 +235,7 @@ def test_a_machine_without_the_authoritys_key_is_told_how_it_gets_another_certif
         machine.node(name="hall", certificate=machine.folder / "nodes/kitchen.pem", bind=EXPOSED)
 
 
-async def test_who_is_believed_changes_with_the_authority_and_not_with_a_renewal(
-    machine: Machine, tmp_path: Path
-) -> None:
+async def test_trust_changes_with_the_authority_and_not_with_a_renewal(machine: Machine, tmp_path: Path) -> None:
     machine.whole()
     node = machine.node()
     changes: list[int] = []

@@ -4,7 +4,7 @@ from crdtmesh.node.warnings.active import WARNINGS_MAX, RecentWarnings
 from crdtmesh.node.warnings.table import SHOWN_FOR_A_MINUTE
 
 
-def test_a_warning_is_shown_until_it_ends_or_nobody_reports_it_any_more() -> None:
+def test_warning_stays_until_it_is_cleared_or_no_longer_reported() -> None:
     warnings = RecentWarnings()
     warnings.note("till", "rename till", now_s=1.0)
     warnings.note("stock", "rename stock", now_s=1.0)
@@ -16,7 +16,7 @@ def test_a_warning_is_shown_until_it_ends_or_nobody_reports_it_any_more() -> Non
     assert [] == warnings.shown(now_s=SHOWN_FOR_A_MINUTE + 1.0)
 
 
-def test_many_warnings_take_bounded_room_and_old_ones_make_it() -> None:
+def test_warnings_are_bounded_and_old_warnings_are_evicted() -> None:
     warnings = RecentWarnings()
     for number in range(3 * WARNINGS_MAX):
         warnings.note(f"n{number}", "rename it", now_s=1.0)

@@ -5,7 +5,7 @@ import pytest
 from crdtmesh.node.warnings.failed_joins import LOGGED_AFTER_S, FailedJoins
 
 
-def test_a_node_that_nobody_lets_in_says_where_and_why_and_logs_it_once_when_it_lasts(
+def test_rejected_node_reports_where_and_why_and_logs_it_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     contacts = FailedJoins()
@@ -21,7 +21,7 @@ def test_a_node_that_nobody_lets_in_says_where_and_why_and_logs_it_once_when_it_
     assert [] == contacts.shown(now_s=50.0)
 
 
-def test_a_member_that_is_gone_while_others_are_there_is_no_reason_to_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_one_missing_member_among_others_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     contacts = FailedJoins()
     for second in range(int(LOGGED_AFTER_S) + 20):
         contacts.finished("192.0.2.1:7946", "Connection refused", is_alone=False, now_s=second)

@@ -21,7 +21,7 @@ def agent_of(name: str, cluster: str, *join: gossip.Endpoint) -> gossip.Agent:
     return gossip.Agent(gossip.AgentConfig(name=name, bind=bind, tags={TAG: tag.encode()}, join=join))
 
 
-async def test_an_operator_is_told_of_a_node_elsewhere_that_announces_loopback() -> None:
+async def test_remote_node_that_announces_loopback_causes_a_warning() -> None:
     async with agent_of("n1", "home") as agent:
         warnings = MemberWarnings("n1", agent, cluster="home", tagged=cluster_hash("home"))
         # The second source is this machine, for which the address is correct.
@@ -81,7 +81,7 @@ async def test_a_node_that_has_not_caught_up_is_no_part_of_a_majority(uncounted:
         ),
     ],
 )
-async def test_the_others_are_told_of_a_node_whose_disk_has_failed(voters: list[str], words: list[str]) -> None:
+async def test_failed_disk_is_reported_at_the_other_nodes(voters: list[str], words: list[str]) -> None:
     async with agent_of("a", "home") as agent, agent_of("b", "home") as other, agent_of("c", "home") as third:
         other.set_tags({TAG: other.local.tags[TAG] + ";r=1"})
         present = [agent.local, other.local, third.local]
@@ -92,7 +92,7 @@ async def test_the_others_are_told_of_a_node_whose_disk_has_failed(voters: list[
         assert [] == own, "it has a warning with the reason"
 
 
-async def test_who_kept_its_disk_is_told_that_majorities_wait_for_those_that_lost_theirs() -> None:
+async def test_node_with_its_disk_warns_that_quorum_waits_for_nodes_that_lost_theirs() -> None:
     async with agent_of("a", "home") as agent, agent_of("b", "home") as other, agent_of("c", "home") as third:
         for each in (other, third):
             each.set_tags({TAG: each.local.tags[TAG] + ";u=1"})
@@ -113,7 +113,7 @@ async def test_voter_without_a_link_is_unreachable_even_if_gossip_has_it_alive()
         assert text.startswith("unreachable voters: 'b' (1 of 2: no majority is left")
 
 
-async def test_who_has_other_keys_is_not_told_of_closed_ports_as_well() -> None:
+async def test_key_mismatch_is_not_also_reported_as_a_closed_port() -> None:
     async with agent_of("a", "home") as agent:
         warnings = MemberWarnings("a", agent, cluster="home", tagged=cluster_hash("home"))
         source = gossip.Endpoint("192.0.2.7", 7946)

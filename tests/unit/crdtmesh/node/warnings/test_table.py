@@ -22,7 +22,7 @@ def told(source: str) -> Iterator[tuple[str, set[str]]]:
                 yield row.attr, {keyword.arg or "" for keyword in call.keywords}
 
 
-def test_each_condition_is_told_with_its_facts() -> None:
+def test_each_warning_is_raised_with_its_fields() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # For these warnings, the caller picks one of several and passes the fields of all of them.
     chosen = {"OLD_VOTER", "OLD_AND_FORGETFUL", "OLD_AND_IDLE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
@@ -33,5 +33,5 @@ def test_each_condition_is_told_with_its_facts() -> None:
         assert expected == facts, name
 
 
-def test_words_of_users_stay_text() -> None:
+def test_user_text_in_a_warning_stays_text() -> None:
     assert "'{host}'" in Condition.NAME_TAKEN.says(name="{host}", other="192.0.2.1:7946")

@@ -124,9 +124,7 @@ def test_loading_finds_a_system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         load_system("sdk_loading_ok:other")
 
 
-def test_a_file_called_as_a_module_of_python_is_told_to_be_renamed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_file_that_shadows_a_python_module_gets_a_rename_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
     (tmp_path / "json.py").write_text("from crdtmesh.sdk import System\nsystem = System('shops')\n")
@@ -147,7 +145,7 @@ def test_loading_a_module_in_another_encoding_suggests_utf8(
         load_system("sdk_loading_saved:system")
 
 
-def test_a_current_folder_that_was_removed_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removed_current_folder_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (folder := tmp_path / "release-1").mkdir()
     monkeypatch.chdir(folder)
     folder.rmdir()

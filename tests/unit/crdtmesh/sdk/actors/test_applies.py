@@ -62,7 +62,7 @@ def end(copy: OpaqueCopy, context: Context[Cart]) -> Any:
     return None if told is None else payloads.decode(told.state.type_url, told.state.value)
 
 
-def test_an_event_changes_the_state_by_its_method_and_at_once() -> None:
+def test_event_changes_the_state_immediately_through_its_method() -> None:
     copy, context = turn()
     Shopping().put(context, "milk")
     assert Cart({"milk": 1}) == context.state
@@ -77,7 +77,7 @@ def test_a_method_may_give_another_state() -> None:
 
 
 @pytest.mark.parametrize("is_before", [True, False])
-def test_any_other_change_ends_the_turn(*, is_before: bool) -> None:
+def test_change_outside_an_event_method_fails_the_turn(*, is_before: bool) -> None:
     copy, context = turn()
     if is_before:
         context.state.items["bread"] = 1
@@ -88,7 +88,7 @@ def test_any_other_change_ends_the_turn(*, is_before: bool) -> None:
         end(copy, context)
 
 
-def test_a_change_without_an_event_ends_the_turn() -> None:
+def test_change_without_an_event_fails_the_turn() -> None:
     copy, context = turn()
     context.state.items["bread"] = 1
     with pytest.raises(TypeError, match="outside of @applies"):
@@ -107,7 +107,7 @@ def test_an_event_that_a_newer_class_cannot_read_is_named() -> None:
         fold(Shopping(), appliers_of(Shopping), Cart(), [old])
 
 
-def test_without_a_history_there_is_nowhere_to_emit_to() -> None:
+def test_emit_is_refused_without_a_history() -> None:
     with pytest.raises(TypeError, match='history="90d"'):
         Context(Cart()).emit(ItemPut("milk"))
 
@@ -125,12 +125,12 @@ def test_without_a_history_there_is_nowhere_to_emit_to() -> None:
         ({"state": Cart}, "@applies needs history"),
     ],
 )
-def test_a_declaration_that_cannot_keep_its_word_is_refused(options: dict[str, Any], words: str) -> None:
+def test_inconsistent_declaration_is_refused(options: dict[str, Any], words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         System("shops").actor("cart", **options)(Shopping)
 
 
-def test_a_method_that_says_no_event_is_refused() -> None:
+def test_method_without_an_event_type_is_refused() -> None:
     class Wrong:
         @applies
         def put(self, state: Cart, event: str) -> None: ...

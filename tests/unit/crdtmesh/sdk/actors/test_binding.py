@@ -68,7 +68,7 @@ def test_payload_becomes_arguments(function: Any, payload: Any, expected: Any) -
         (store, [1], "store: argument 'document': expected an object, got [1] (list)"),
     ],
 )
-def test_what_does_not_fit_is_refused_in_words(function: Any, payload: Any, message: str) -> None:
+def test_mismatched_payload_is_refused_with_a_message(function: Any, payload: Any, message: str) -> None:
     with pytest.raises(BindingError) as caught:
         signature(function).bind(payload)
     assert message == str(caught.value)
@@ -94,7 +94,7 @@ def test_what_does_not_fit_is_refused_in_words(function: Any, payload: Any, mess
         (object, {1}, {1}),
     ],
 )
-def test_fitting_values_pass(annotation: Any, value: Any, expected: Any) -> None:
+def test_matching_values_are_accepted(annotation: Any, value: Any, expected: Any) -> None:
     result = check_for(annotation)(value)
     assert (type(expected), expected) == (type(result), result)
 
@@ -123,7 +123,7 @@ def test_fitting_values_pass(annotation: Any, value: Any, expected: Any) -> None
         (Duration, "long"),
     ],
 )
-def test_other_values_do_not(annotation: Any, value: Any) -> None:
+def test_mismatched_values_are_refused(annotation: Any, value: Any) -> None:
     with pytest.raises(Mismatch, match="expected"):
         check_for(annotation)(value)
 

@@ -60,7 +60,7 @@ def test_objects_become_dataclasses_at_every_depth_and_back() -> None:
         ({"points": [{"x": -1}]}, "Point: x is negative"),
     ],
 )
-def test_what_does_not_fit_is_named(value: object, words: str) -> None:
+def test_mismatched_field_is_named(value: object, words: str) -> None:
     with pytest.raises(Mismatch, match=words):
         check_for(Route)(value)
 
@@ -85,7 +85,7 @@ def test_a_sole_dataclass_takes_the_whole_object_and_others_their_arguments() ->
         go.bind({"route": {}})
 
 
-def test_an_integer_stays_one_where_a_number_would_do_as_well() -> None:
+def test_integer_stays_an_integer_where_a_float_is_allowed() -> None:
     check = check_for(float | int | None)
 
     assert [2**60 + 1, 1.5, None] == [check(value) for value in (2**60 + 1, 1.5, None)]

@@ -39,7 +39,7 @@ def test_effects_name_actor_action_payload_and_time() -> None:
     assert second.WhichOneof("payload") is None
 
 
-def test_one_broadcast_a_turn() -> None:
+def test_turn_may_broadcast_only_once() -> None:
     ctx = context()
     ctx.broadcast("sold", {"item": "milk"})
     assert ctx.asks is not None
@@ -82,12 +82,12 @@ def test_times_are_absolute_and_delays_relative() -> None:
         (None, float("nan"), "delay"),
     ],
 )
-def test_times_that_are_none_are_refused(at: Any, delay: Any, words: str) -> None:
+def test_invalid_times_are_refused(at: Any, delay: Any, words: str) -> None:
     with pytest.raises(ValueError, match=words):
         scheduled_ms(at, delay)
 
 
-def test_a_target_without_name_is_refused_where_it_is_asked_for() -> None:
+def test_target_without_a_name_is_refused_immediately() -> None:
     for ask in (
         lambda: context().effect("", "sell"),
         lambda: context().effect("stock", ""),

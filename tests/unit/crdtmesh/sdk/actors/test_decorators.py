@@ -33,7 +33,7 @@ class Needy:
     def tick(self, ctx: Context, count: int) -> None: ...
 
 
-def test_marks_make_actions_with_their_period_and_topics() -> None:
+def test_decorators_declare_actions_with_their_period_and_topics() -> None:
     system = System("s")
     system.actor("clock")(Clock)
     actions = system.actors["clock"].actions
@@ -42,12 +42,12 @@ def test_marks_make_actions_with_their_period_and_topics() -> None:
 
 
 @pytest.mark.parametrize("every", [0, -1, 0.0001, 1e9, float("nan"), "5s"])
-def test_periods_that_can_not_be_are_refused(every: Any) -> None:
+def test_invalid_periods_are_refused(every: Any) -> None:
     with pytest.raises(DefinitionError, match="every"):
         timer(every=every)
 
 
-def test_schedules_add_up_and_are_told_at_the_registration() -> None:
+def test_schedules_accumulate_and_are_registered() -> None:
     class Report:
         @timer(cron="0 6 * * *", zone="Europe/Berlin")
         @timer(cron="@hourly")
@@ -68,7 +68,7 @@ def test_schedules_add_up_and_are_told_at_the_registration() -> None:
         ({}, "every"),
     ],
 )
-def test_schedules_that_can_not_be_are_refused_when_they_are_declared(options: Any, words: str) -> None:
+def test_invalid_schedules_are_refused_at_declaration(options: Any, words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         timer(**options)
 

@@ -93,7 +93,7 @@ def test_an_event_that_its_class_can_not_read_fails() -> None:
         seen("paid", "Paid", {"cent": 3})
 
 
-def test_a_state_that_merges_can_not_count_events() -> None:
+def test_crdt_state_is_refused_for_a_projection() -> None:
     with pytest.raises(DefinitionError, match="opaque"):
         System("s").actor("sales", state=ORSet)(Sales)
 
@@ -108,7 +108,7 @@ def test_an_action_with_more_parameters_than_the_event_is_refused() -> None:
 
 
 @pytest.mark.parametrize("sources", [(), ("",), (3,)])
-def test_sources_that_can_not_be_are_refused(sources: Any) -> None:
+def test_invalid_sources_are_refused(sources: Any) -> None:
     with pytest.raises(DefinitionError, match="@follows"):
         follows(*sources)
 
@@ -116,7 +116,7 @@ def test_sources_that_can_not_be_are_refused(sources: Any) -> None:
 @pytest.mark.parametrize(
     "text", ["nonsense", "[1]", '[["gone", "cart", true]]', '[["count", "", true]]', '[["count", "cart", 1]]', "{}"]
 )
-def test_a_tag_that_says_nothing_readable_is_refused(text: str) -> None:
+def test_unreadable_tag_is_refused(text: str) -> None:
     class Plain:
         @action
         def count(self, ctx: Context) -> None: ...

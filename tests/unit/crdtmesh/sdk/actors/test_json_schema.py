@@ -46,7 +46,7 @@ class Till:
         return number
 
 
-def test_each_action_has_what_it_takes_and_gives() -> None:
+def test_each_action_has_argument_and_result_schemas() -> None:
     found = {each.action: each for each in action_schemas(system)}
     sell = json.loads(found["sell"].argument)
 

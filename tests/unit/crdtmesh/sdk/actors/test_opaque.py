@@ -55,14 +55,14 @@ def test_an_actor_begins_with_an_object_made_without_arguments() -> None:
         (StringValue, StringValue(value="milk"), "type.googleapis.com/google.protobuf.StringValue"),
     ],
 )
-def test_each_kind_travels_and_comes_back(kind: Any, value: Any, type_url: str) -> None:
+def test_each_kind_of_state_round_trips(kind: Any, value: Any, type_url: str) -> None:
     opaque = OpaqueType(kind)
     found = opaque.encode(value)
     assert type_url == found[0]
     assert value == opaque.decode(*found)
 
 
-def test_a_change_in_place_and_an_assignment_are_told_and_nothing_else_is() -> None:
+def test_only_mutations_and_assignments_are_sent_to_the_node() -> None:
     copy = cart_copy()
     copy.load(stored({"lines": [{"count": 1, "item": "milk"}]}, shelf="a"))
     value, tags = copy.begin()
@@ -101,7 +101,7 @@ def test_what_a_failed_turn_did_is_undone() -> None:
     assert Cart(note="soon") == copy.begin()[0]
 
 
-def test_what_a_handler_keeps_is_not_the_state_of_later_turns() -> None:
+def test_object_retained_by_a_handler_is_not_the_state_of_later_turns() -> None:
     copy = cart_copy()
     mine = Cart(note="mine")
     _, tags = copy.begin()

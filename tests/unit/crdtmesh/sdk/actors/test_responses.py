@@ -23,7 +23,7 @@ from crdtmesh.sdk.actors.responses import Response, answered, read_headers, refu
         ("x-note", "x" * 3_072, "at most 3072 bytes"),
     ],
 )
-def test_what_can_be_no_header_is_refused(name: str, value: str | bytes, expected: str) -> None:
+def test_invalid_header_is_refused(name: str, value: str | bytes, expected: str) -> None:
     context = Context(None)
     for put in (context.set_header, context.set_trailer):
         with pytest.raises(ValueError, match=expected):
@@ -37,7 +37,7 @@ def test_a_status_needs_a_code_of_grpc_and_small_details() -> None:
         StatusError("internal", details=[BytesValue(value=bytes(2_048))])
 
 
-def test_only_callers_of_a_contract_hear_it() -> None:
+def test_only_contract_callers_receive_headers_and_status() -> None:
     error, said = StatusError("not_found", "no tea"), Response()
     said.put(said.headers, "x-note", "1")
 
@@ -51,5 +51,5 @@ def test_only_callers_of_a_contract_hear_it() -> None:
     assert (5, "no tea", {"x-note": "1"}) == (item.status.code, item.status.message, dict(item.headers))
 
 
-def test_headers_that_no_node_writes_are_none() -> None:
+def test_malformed_node_headers_are_ignored() -> None:
     assert [{}, {}, {"a": "b"}] == [dict(read_headers(text)) for text in ("{", "[1]", '{"a": "b"}')]

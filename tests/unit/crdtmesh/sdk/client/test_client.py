@@ -59,7 +59,7 @@ async def test_calls_of_one_loop_iteration_are_batched_and_replies_come_in_any_o
         assert await first is None
 
 
-async def test_who_is_answered_first_asks_again_before_all_are_answered(node: Node) -> None:
+async def test_answered_caller_sends_its_next_call_before_the_batch_is_done(node: Node) -> None:
     async def ask_twice(client: Client, number: int) -> list[Any]:
         return [await client.invoke("s", f"a{number}", "x", turn) for turn in range(2)]
 
@@ -85,9 +85,7 @@ async def test_who_is_answered_first_asks_again_before_all_are_answered(node: No
         ("list", None, {"note": "x" * CALL_SIZE_BYTES_MAX}, "send less at a time"),
     ],
 )
-async def test_a_call_that_can_not_travel_is_told_so_and_costs_no_other_one(
-    node: Node, actor: Any, argument: Any, metadata: Any, words: str
-) -> None:
+async def test_unsendable_call_fails_alone(node: Node, actor: Any, argument: Any, metadata: Any, words: str) -> None:
     async with Client(node.address) as client:
         before = asyncio.create_task(client.invoke("shops", "list", "add"))
         stream = await node.stream()
@@ -117,7 +115,7 @@ async def test_actor_proxy_turns_methods_into_calls(node: Node) -> None:
             shopping.move("x", 2)
 
 
-async def test_an_argument_that_is_null_is_told_from_no_argument(node: Node) -> None:
+async def test_null_argument_differs_from_no_argument(node: Node) -> None:
     async with Client(node.address) as client:
         till = client.actor("shops", "till", timeout=1.0)
         tasks = [asyncio.ensure_future(call) for call in (till.set(None), till.set())]
@@ -162,7 +160,7 @@ def test_every_code_of_the_wire_has_its_error() -> None:
     assert names == [error_for(name, "", "unknown").code for name in names]
 
 
-async def test_cancelled_call_is_taken_back(node: Node) -> None:
+async def test_cancellation_is_sent_to_the_node(node: Node) -> None:
     async with Client(node.address) as client:
         task = asyncio.create_task(client.invoke("s", "a", "x"))
         stream = await node.stream()
@@ -186,7 +184,7 @@ async def test_calls_beyond_the_bound_wait_their_turn(node: Node) -> None:
         assert 0 == len(client._stream._calls)
 
 
-async def test_reply_for_nobody_and_of_unknown_calls_is_dropped(node: Node) -> None:
+async def test_replies_to_unknown_calls_are_dropped(node: Node) -> None:
     async with Client(node.address) as client:
         task = asyncio.create_task(client.invoke("s", "a", "x"))
         stream = await node.stream()

@@ -60,9 +60,7 @@ async def test_client_opens_with_its_first_call_and_is_open_until_it_is_closed(n
         await client.invoke("s", "a", "x")
 
 
-async def test_what_a_node_that_shuts_down_refuses_goes_to_the_next_one_behind_its_last_answers(
-    node: Node, second_node: Node
-) -> None:
+async def test_calls_refused_by_a_draining_node_fail_over_after_its_last_replies(node: Node, second_node: Node) -> None:
     async with Client(node.address, second_node.address) as client:
         taken, refused = (asyncio.create_task(client.invoke("s", "a", name)) for name in ("taken", "refused"))
         stream = await node.stream()
@@ -78,7 +76,7 @@ async def test_what_a_node_that_shuts_down_refuses_goes_to_the_next_one_behind_i
         assert ("refused", "later") == (await refused, await later)
 
 
-async def test_a_client_that_asks_nothing_leaves_a_node_that_shuts_down(node: Node, second_node: Node) -> None:
+async def test_idle_client_leaves_a_draining_node(node: Node, second_node: Node) -> None:
     async with Client(node.address, second_node.address) as client:
         taken = asyncio.create_task(client.invoke("s", "a", "taken"))
         stream = await node.stream()
@@ -95,7 +93,7 @@ def refusal(call: int) -> pb.CallFailure:
     return pb.CallFailure(id=call, code=values_pb2.DRAINING, outcome=values_pb2.NOT_APPLIED)
 
 
-async def test_a_stream_that_breaks_behind_a_refusal_leaves_nobody_in_doubt(node: Node) -> None:
+async def test_stream_that_breaks_after_a_refusal_leaves_no_call_in_doubt(node: Node) -> None:
     async with Client(node.address) as client:
         early, refused = (asyncio.create_task(client.invoke("s", "a", name)) for name in ("early", "refused"))
         stream = await node.stream()
@@ -113,7 +111,7 @@ async def test_a_stream_that_breaks_behind_a_refusal_leaves_nobody_in_doubt(node
     assert ("unknown", "not_applied") == (taken.value.outcome, left_alone.value.outcome)
 
 
-async def test_address_without_a_node_is_passed_over(node: Node, second_node: Node) -> None:
+async def test_address_without_a_node_is_skipped(node: Node, second_node: Node) -> None:
     await node.stop()
     async with Client(node.address, second_node.address) as client:
         task = asyncio.create_task(client.invoke("s", "a", "x"))
@@ -131,7 +129,7 @@ async def test_call_that_was_never_sent_is_not_applied(node: Node) -> None:
         assert "not_applied" == caught.value.outcome
 
 
-async def test_client_without_an_address_is_at_the_node_of_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_without_an_address_uses_the_local_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CRDTMESH_ENDPOINT", "127.0.0.1:1")
     async with Client() as client:
         assert ("127.0.0.1:1",) == client.addresses
@@ -139,7 +137,7 @@ async def test_client_without_an_address_is_at_the_node_of_this_machine(monkeypa
             await client.invoke("s", "a", "x", timeout=0.1)
 
 
-async def test_client_that_is_not_let_in_is_told_by_every_call(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rejected_client_fails_every_call(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refused(address: str, *, timeout_s: float) -> None:
         raise Forbidden("a token is expected", outcome="not_applied")
 
@@ -163,7 +161,7 @@ async def test_silent_node_times_a_call_out_as_unknown_and_is_left(node: Node, s
         await second_node.stream()
 
 
-async def test_node_that_answers_others_is_kept_and_told_of_the_timeout(node: Node) -> None:
+async def test_responsive_node_is_kept_and_notified_of_the_timeout(node: Node) -> None:
     async with Client(node.address) as client:
         late = asyncio.create_task(client.invoke("s", "a", "x", timeout=0.5))
         stream = await node.stream()
@@ -190,7 +188,7 @@ async def test_node_that_answers_unary_calls_is_kept_while_the_stream_has_nothin
             assert [number] == list((await stream.next()).cancelled)
 
 
-async def test_node_that_is_silent_for_a_moment_is_kept_for_those_who_have_time(node: Node) -> None:
+async def test_briefly_silent_node_is_kept_for_calls_with_time_left(node: Node) -> None:
     async with Client(node.address) as client:
         patient = asyncio.create_task(client.invoke("s", "a", "x"))
         stream = await node.stream()
@@ -227,7 +225,7 @@ def test_malformed_address_is_refused_at_once(address: str) -> None:
 
 
 @pytest.mark.parametrize("timeout", [0.0, -1.0, float("nan")])
-def test_time_that_is_none_is_refused(timeout: float) -> None:
+def test_invalid_time_is_refused(timeout: float) -> None:
     with pytest.raises(ValueError, match="positive timeout"):
         Client("127.0.0.1:9980", timeout=timeout)
 

@@ -60,7 +60,7 @@ async def test_a_unary_call_fails_over_from_a_draining_node_unless_it_is_the_onl
     assert [2, 1] == [len(node.unary), len(second_node.unary)]
 
 
-async def test_a_unary_call_that_is_cut_behind_a_refusal_is_not_applied(node: Node) -> None:
+async def test_unary_call_interrupted_after_a_refusal_is_not_applied(node: Node) -> None:
     async with Client(node.address) as client:
         await client.send("s", "a", "taken")
         node.refusal, node.refusal_code = "shutting down", "draining"
@@ -93,7 +93,7 @@ async def test_a_unary_call_for_which_there_was_no_connection_is_not_applied(nod
     assert "not_applied" == caught.value.outcome
 
 
-async def test_a_watch_goes_on_when_its_call_was_cancelled_by_no_one_of_ours(node: Node) -> None:
+async def test_watch_resumes_if_its_call_was_cancelled_externally(node: Node) -> None:
     await node.stop()
     breaking = Breaking()
     node.services.append((state_pb2_grpc.add_StateServicer_to_server, breaking))
@@ -148,7 +148,7 @@ async def test_deleting_says_for_each_actor_whether_there_was_something(node: No
         ]
 
 
-async def test_watched_answers_come_until_the_node_says_why_not(node: Node) -> None:
+async def test_watched_results_arrive_until_the_node_reports_an_error(node: Node) -> None:
     node.answers = [{"items": []}, {"items": ["milk"]}]
     async with Client(node.address) as client:
         answers = client.answers("shops", "mary", "show", parent="cart", returns=Cart)
@@ -160,7 +160,7 @@ async def test_watched_answers_come_until_the_node_says_why_not(node: Node) -> N
 
 
 @pytest.mark.parametrize("operations", ["increment", [("increment", 1)]])
-async def test_an_update_of_something_else_than_operations_says_how_they_are_written(operations: Any) -> None:
+async def test_update_with_non_operations_gets_a_hint(operations: Any) -> None:
     client = Client("127.0.0.1:9980")
     with pytest.raises(TypeError, match=r'such as Operation\("add"'):
         await client.state.update("s", "visitors", "PNCounter", operations)
@@ -174,7 +174,7 @@ async def test_many_unary_calls_get_to_a_node_that_knows_no_stream_for_them(node
 
 
 @pytest.mark.parametrize("ttl", [-1, float("nan"), float("inf")])
-async def test_a_ttl_that_is_no_time_is_refused_by_name(node: Node, ttl: float) -> None:
+async def test_invalid_ttl_is_refused_by_name(node: Node, ttl: float) -> None:
     async with Client(node.address) as client:
         with pytest.raises(ValueError, match="ttl: expected 0 or more seconds"):
             await client.state.update("shops", "k", "ORSet", Operation("add", ("x",)), ttl=ttl)

@@ -76,7 +76,7 @@ async def test_a_class_knows_its_system_its_template_and_its_answers(monkeypatch
     ] == calls.made
 
 
-async def test_what_the_class_has_not_is_refused_before_anything_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_action_is_refused_before_anything_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     calls, client = Calls(monkeypatch), Client("127.0.0.1:1")
     with pytest.raises(DefinitionError, match="did you mean 'monday'"):
         client.actor(Shopping, "mondy")

@@ -105,7 +105,7 @@ async def test_reader_that_is_a_little_behind_sees_each_change(busy_s: float) ->
     assert [None, None, 1, 2, 3, 4, 5] == counts
 
 
-async def test_slow_reader_sees_what_is_so_now(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_reader_sees_the_current_state(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(read_coalescing, "BUSY_SHARE", 100.0)  # the machine may be slow too
     changes = [[stock(n, n + 1), items(frozenset(range(n)), frozenset(range(n + 1)))] for n in range(TAKEN_MAX)]
     *_, count, listed = await shown(numbered(changes), busy_s=0.2)
@@ -129,7 +129,7 @@ async def test_slow_reader_of_answers_is_given_the_last_one(monkeypatch: pytest.
         assert b"%d" % TAKEN_MAX == (await anext(answers))[1]
 
 
-def test_changes_before_and_behind_a_snapshot_are_not_joined() -> None:
+def test_changes_before_and_after_a_snapshot_are_not_coalesced() -> None:
     before, behind = (state_pb2.WatchStateResponse(changes=[stock(0, count)]) for count in (1, 5))
     events = [(event.kind, event.value) for event in _events([before, *numbered([]), behind], "")]
     assert [("changed", 1), ("snapshot", None), ("complete", None), ("changed", 5)] == events
@@ -151,7 +151,7 @@ def test_joined_changes_say_what_all_of_them_say(steps: list[tuple[frozenset[Any
     assert {key: (old[key], new[key]) for key in both if old[key] != new[key]} == priced.change.changed
 
 
-def test_changes_that_undo_each_other_are_no_change_of_nothing() -> None:
+def test_changes_that_cancel_out_produce_no_empty_change() -> None:
     steps = [(count % 2, frozenset(range(count % 2)), {"a": count % 2}) for count in range(21)]
     messages = numbered([[stock(a[0], b[0]), items(a[1], b[1]), prices(a[2], b[2])] for a, b in pairwise(steps)])
 
@@ -165,7 +165,7 @@ def test_changes_that_undo_each_other_are_no_change_of_nothing() -> None:
     ] == [(event.old_value, event.value, event.change) for event in _events(messages[1:], "")]
 
 
-async def test_failure_comes_behind_what_came_before_it() -> None:
+async def test_failure_is_delivered_after_earlier_changes() -> None:
     answers: list[int | Exception] = [1, 2, 3, NodeDraining("", outcome="not_applied"), 4]
 
     async def read() -> int:

@@ -29,7 +29,7 @@ class Node:
         return state_pb2.SwapResponse(applied=True, value=request.value, previous=previous, version=7, token="3-a.1")
 
 
-async def test_none_stands_for_nothing_on_both_sides() -> None:
+async def test_none_means_no_value_in_requests_and_results() -> None:
     node = Node()
     written = await StateClient(node).compare_and_set("shops", "mary", None, None, parent="seat")
     assert Swapped(applied=True, value=None, previous="old", version=7) == written

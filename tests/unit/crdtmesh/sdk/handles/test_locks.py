@@ -82,7 +82,7 @@ class Register:
         return Lock(StateClient(self), None, ("shops", "stocktaking"), **options)
 
 
-def test_one_holds_it_at_a_time_and_tokens_grow(run: Callable[[Any], Any]) -> None:
+def test_lock_has_one_holder_at_a_time_and_tokens_increase(run: Callable[[Any], Any]) -> None:
     register, tokens, inside = Register(), [], []
 
     async def hold() -> None:
@@ -136,7 +136,7 @@ def test_lock_is_free_at_once_when_its_taker_was_cancelled(run: Callable[[Any], 
     run(story())
 
 
-def test_lock_lives_from_the_first_try_that_may_have_taken_it(run: Callable[[Any], Any]) -> None:
+def test_lock_lifetime_starts_at_the_first_attempt_that_may_have_taken_it(run: Callable[[Any], Any]) -> None:
     register = Register()
     register.after = [ConnectionLost("refused", outcome="not_applied"), ConnectionLost("cut", outcome="unknown")]
 
@@ -200,7 +200,7 @@ def test_task_is_cancelled_when_the_lock_is_lost_under_it(run: Callable[[Any], A
     run(story())
 
 
-def test_holder_hears_when_somebody_took_the_lock_away(run: Callable[[Any], Any]) -> None:
+def test_holder_is_notified_when_the_lock_is_taken_away(run: Callable[[Any], Any]) -> None:
     register = Register()
 
     async def story() -> None:
@@ -233,7 +233,7 @@ def test_error_of_the_work_itself_is_not_hidden(run: Callable[[Any], Any]) -> No
     run(story())
 
 
-def test_taken_lock_whose_answer_was_lost_is_its_takers(run: Callable[[Any], Any]) -> None:
+def test_lock_belongs_to_its_taker_although_the_reply_was_lost(run: Callable[[Any], Any]) -> None:
     register = Register()
     register.after = [ConnectionLost("broken", outcome="unknown")]
 
@@ -263,11 +263,11 @@ def test_cancelled_holder_gives_the_lock_back(run: Callable[[Any], Any]) -> None
     run(story())
 
 
-def test_lock_of_an_asyncio_client_is_no_blocking_one() -> None:
+def test_asyncio_lock_cannot_be_used_synchronously() -> None:
     with pytest.raises(TypeError, match="async with"), Register().lock():
         pytest.fail("it was taken")
 
 
-def test_too_short_a_life_is_refused() -> None:
+def test_too_short_a_ttl_is_refused() -> None:
     with pytest.raises(ValueError, match="ttl of 1 s"):
         Register().lock(ttl=0.5)

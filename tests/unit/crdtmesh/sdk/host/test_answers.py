@@ -33,7 +33,7 @@ def test_columns_without_content_are_left_out() -> None:
     assert ([1], 0, 0, 0) == (list(batch.turn), len(batch.type_url), len(batch.payload), len(batch.mutations))
 
 
-def test_large_answers_are_cut_into_messages() -> None:
+def test_large_results_are_split_into_messages() -> None:
     queue = Answers()
     half = b"x" * (BATCH_SIZE_BYTES_MAX // 2)
     for turn in range(5):
@@ -45,7 +45,7 @@ def test_large_answers_are_cut_into_messages() -> None:
     assert [1, 0, 0, 0, 0] == [len(batch.failures) for batch in batches] == [len(batch.bindings) for batch in batches]
 
 
-def test_many_answers_are_cut_into_messages() -> None:
+def test_many_results_are_split_into_messages() -> None:
     queue = Answers()
     for turn in range(BATCH_ITEMS_MAX + 1):
         queue.add(turn, "", b"", b"")

@@ -38,7 +38,7 @@ async def test_stop_finishes_the_turns_that_run(node: Node) -> None:
         assert (["bread", "milk"], []) == await host.answer(queued)
 
 
-async def test_turn_that_was_on_its_way_when_the_host_wanted_to_end_is_run(node: Node) -> None:
+async def test_turn_in_flight_when_the_host_stops_is_still_run(node: Node) -> None:
     async with running(node) as host:
         host.stream.lets_go = False
         host.host.stop()
@@ -93,7 +93,7 @@ async def test_host_waits_for_a_node_that_is_not_there_yet(node: Node) -> None:
     await task
 
 
-async def test_class_that_can_not_be_made_ends_the_host(node: Node) -> None:
+async def test_class_that_cannot_be_instantiated_stops_the_host(node: Node) -> None:
     broken = System("broken")
 
     @broken.actor("a")

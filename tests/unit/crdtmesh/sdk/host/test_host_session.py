@@ -27,7 +27,7 @@ class Wire(asyncio.Transport):
         return False
 
 
-async def test_answers_that_wait_for_a_slow_node_come_before_newer_ones() -> None:
+async def test_results_queued_for_a_slow_node_precede_newer_results() -> None:
     wire, connection = Wire(), FramedConnection()
     connection.connection_made(wire)
     connection.pause_writing()

@@ -44,7 +44,7 @@ async def test_failed_turn_is_rolled_back(node: Node) -> None:
 
 
 @pytest.mark.parametrize("is_late", [False, True])
-async def test_whatever_a_handler_raises_ends_its_turn_alone(node: Node, is_late: bool) -> None:
+async def test_any_handler_exception_fails_only_its_own_turn(node: Node, is_late: bool) -> None:
     async with running(node) as host:
         for kind, words in {
             "panic": "Panic: out of cheese",
@@ -73,7 +73,7 @@ async def test_an_assigned_state_fails_the_turn_and_leaves_nothing(node: Node) -
         assert (["bread"], []) == await host.call("list", "members")
 
 
-async def test_result_that_can_not_travel_leaves_nothing(node: Node) -> None:
+async def test_unserializable_result_changes_nothing(node: Node) -> None:
     async with running(node) as host:
         assert "JSON form" in await host.call("list", "unprintable", "milk")
         assert (["bread"], []) == await host.call("list", "members")

@@ -101,7 +101,7 @@ async def words(streams: Streams, text: str, argument: str | None = None) -> lis
     return [*(payloads.decode(value.type_url, value.value) for value in values), item.is_end]
 
 
-async def test_each_step_goes_on_where_the_last_one_yielded() -> None:
+async def test_each_step_continues_after_the_last_yield() -> None:
     closed.clear()
     streams = Streams()
 
@@ -126,7 +126,7 @@ async def test_a_step_has_the_state_that_its_actor_has_by_then() -> None:
     assert later is streams.route(later, pb.TurnExtra(metadata={"crdtmesh.stream": "next:a"}))
 
 
-async def test_the_stream_that_rested_longest_makes_room() -> None:
+async def test_longest_idle_stream_is_evicted() -> None:
     closed.clear()
     streams = Streams()
     for number in range(STREAMS_MAX):
@@ -140,7 +140,7 @@ async def test_the_stream_that_rested_longest_makes_room() -> None:
     await streams.close()
 
 
-async def test_without_a_state_a_turn_has_all_answers_that_come_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stateless_turn_returns_all_responses_that_are_ready(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("crdtmesh.sdk.host.streams.ANSWERS_S_MAX", 60.0)
     streams = Streams()
     radio.may_go_on.clear()
@@ -157,7 +157,7 @@ async def test_without_a_state_a_turn_has_all_answers_that_come_at_once(monkeypa
     assert ["x", True] == await words(streams, "next:b")
 
 
-async def test_a_failure_behind_answers_comes_after_them_and_has_no_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failure_follows_earlier_responses_and_has_no_effect(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("crdtmesh.sdk.host.streams.ANSWERS_S_MAX", 60.0)
     streams = Streams()
     item, context = await turn(streams, route("radio", "say", radio), "open:a", "a,fail")
@@ -176,7 +176,7 @@ async def test_a_stream_cannot_be_piped_or_forwarded() -> None:
         await words(Streams(), "open:a", "forward,a")
 
 
-async def test_a_step_that_waits_behind_an_answer_is_ended_with_its_stream() -> None:
+async def test_step_waiting_after_a_response_ends_with_its_stream() -> None:
     closed.clear()
     radio.may_go_on.clear()
     streams = Streams()
@@ -186,7 +186,7 @@ async def test_a_step_that_waits_behind_an_answer_is_ended_with_its_stream() -> 
     assert [-1] == closed
 
 
-async def test_a_call_that_wants_one_answer_is_told_what_to_do() -> None:
+async def test_unary_call_of_a_streaming_action_gets_a_hint() -> None:
     with pytest.raises(BindingError, match="answers with a stream"):
         Streams().step(route(), "", b"", None)
 

@@ -44,7 +44,7 @@ from crdtmesh.wire import payloads
         (PNCounter(3), PNCounter(3), None),
     ],
 )
-def test_live_object_equals_what_reads_alike(state: Any, alike: Any, other: Any) -> None:
+def test_live_object_equals_its_plain_value(state: Any, alike: Any, other: Any) -> None:
     assert state == alike
     assert alike == state
     assert state != other
@@ -83,7 +83,7 @@ def test_list_that_is_emptied_while_it_is_read_ends_where_it_ends() -> None:
 
 
 @pytest.mark.parametrize("make", [LWWMap, JsonDocument, lambda fields: JsonDocument({"in": fields})["in"]])
-def test_map_has_what_a_dict_has(make: Callable[[Any], Any]) -> None:
+def test_map_supports_the_dict_interface(make: Callable[[Any], Any]) -> None:
     state = make({"a": 1, "b": [2]})
     assert state == dict(state) == {**state} == dict(state.items())
     assert ({"a", "b"}, 1, None, 5) == (state.keys(), state.get("a"), state.get("z"), state.get("z", 5))
@@ -112,7 +112,7 @@ def test_map_of_defaults_gives_those_of_the_caller_first() -> None:
         lambda: JsonDocument({"o": {}})["o"].__setitem__(1, "x"),
     ],
 )
-def test_key_that_is_no_text_is_refused_at_once(change: Callable[[], Any]) -> None:
+def test_non_string_key_is_refused_at_once(change: Callable[[], Any]) -> None:
     with pytest.raises(InvalidOperation, match="expected text as a key, got 1"):
         change()
 

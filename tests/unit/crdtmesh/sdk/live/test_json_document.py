@@ -51,7 +51,7 @@ def test_document_is_a_container() -> None:
     assert [] == doc.pending
 
 
-def test_what_is_handed_out_cannot_be_changed() -> None:
+def test_returned_values_are_immutable() -> None:
     doc = JsonDocument({"a": {"k": [1]}})
     inner: Any = doc.value["a"]
     for handed_out in (inner, doc["a"].value):
@@ -60,7 +60,7 @@ def test_what_is_handed_out_cannot_be_changed() -> None:
     assert {"a": {"k": (1,)}} == doc.value
 
 
-def test_view_shows_what_is_at_its_place_now() -> None:
+def test_view_shows_the_current_value_at_its_path() -> None:
     doc = JsonDocument({"a": {"k": 1}})
     view = doc["a"]
     doc["a"] = {"k": 2}

@@ -149,7 +149,7 @@ def test_live_types_are_named_as_their_data_types(name: str) -> None:
         (TwoPhaseSet(["k"]), ["add", "remove"]),
     ],
 )
-def test_turn_copies_what_it_changes_once_and_not_with_each_change(state: Any, names: list[str]) -> None:
+def test_turn_copies_a_changed_value_only_once(state: Any, names: list[str]) -> None:
     def change(name: str, key: str) -> int:
         getattr(state, name)(key, *([1] if name in {"put", "increment", "add_binding"} else []))
         return id(state._value)
@@ -164,7 +164,7 @@ def test_every_data_type_has_a_live_object() -> None:
     assert sorted(registry.names()) == sorted(LIVE_TYPES)
 
 
-def test_register_with_several_values_is_resolved_and_one_with_a_single_value_is_not_asked_about() -> None:
+def test_only_a_multi_value_register_supports_resolve() -> None:
     register = MVRegister[int]()
     register.load_value((1, 2))
     register.resolve(max)
@@ -317,7 +317,7 @@ def test_multimap_reads_as_key_to_values_and_records_what_differs() -> None:
     assert () == state["l"]
 
 
-def test_register_hands_out_what_cannot_be_changed() -> None:
+def test_register_returns_immutable_values() -> None:
     state: LWWRegister[Any] = LWWRegister({"price": [1]})
     handed_out: Any = state.value
     with pytest.raises(TypeError, match="can't be changed"):

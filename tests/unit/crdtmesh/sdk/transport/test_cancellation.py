@@ -35,7 +35,7 @@ async def _read_once() -> None:
 
 
 @pytest.mark.parametrize("read", [_read_stream, _read_once])
-async def test_who_is_cancelled_when_a_call_has_just_ended_does_not_go_on(read: Callable[[], Awaitable[None]]) -> None:
+async def test_task_cancelled_just_after_its_call_ended_does_not_continue(read: Callable[[], Awaitable[None]]) -> None:
     task = asyncio.ensure_future(read())
     await asyncio.sleep(0)
     task.cancel()
@@ -43,7 +43,7 @@ async def test_who_is_cancelled_when_a_call_has_just_ended_does_not_go_on(read: 
     assert task.cancelled()
 
 
-async def test_failures_are_told_to_who_was_not_cancelled_meanwhile() -> None:
+async def test_failures_are_raised_in_tasks_that_were_not_cancelled() -> None:
     async def cleaning_up() -> None:
         try:
             await asyncio.Event().wait()

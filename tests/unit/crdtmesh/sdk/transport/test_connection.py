@@ -81,12 +81,12 @@ def test_a_token_is_found_in_what_was_pasted(
     assert token == Credentials.from_environment().token
 
 
-def test_a_text_that_can_be_no_token_is_told_before_anybody_is_asked(authority: Path) -> None:
+def test_invalid_token_is_reported_before_any_request(authority: Path) -> None:
     with pytest.raises(NotTrusted, match="as crdtmesh tokens issue prints it"):
         Credentials(authority=authority, token="crdtmesh-token-1.abc\nBye").check()
 
 
-def test_a_process_whose_threads_are_greenlets_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_process_with_greenlet_threads_gets_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     check_process()
     monkeypatch.setattr(_thread, "start_new_thread", lambda *_: 1)
 

@@ -67,7 +67,7 @@ async def serving(node: Node, watched: Watched) -> AsyncIterator[Client]:
         await server.stop(grace=None)
 
 
-async def test_answers_go_on_over_a_stop_in_good_order_while_the_hosts_come_back(node: Node) -> None:
+async def test_watched_results_resume_after_a_graceful_stop_while_hosts_return(node: Node) -> None:
     watched = Watched("draining", "no_host", "no_host")
     async with serving(node, watched) as client:
         answers = client.answers("shops", "room", "people", on_open="enter", on_cancel="leave")
@@ -93,7 +93,7 @@ async def test_an_actor_without_host_ends_answers_that_no_restart_has_interrupte
             await anext(client.answers("shops", "room", "people"))
 
 
-async def test_a_subscription_goes_on_over_a_stop_in_good_order(node: Node) -> None:
+async def test_subscription_resumes_after_a_graceful_stop(node: Node) -> None:
     async with (
         serving(node, Watched("draining", "")) as client,
         contextlib.aclosing(client.subscribe("shops", "sold")) as messages,
@@ -101,7 +101,7 @@ async def test_a_subscription_goes_on_over_a_stop_in_good_order(node: Node) -> N
         assert [1, 2, 3] == [(await anext(messages)).value for _ in range(3)]
 
 
-async def test_a_reader_whose_patience_is_over_is_told_and_one_without_end_when_its_client_closes(node: Node) -> None:
+async def test_reader_fails_when_its_patience_ends_or_its_client_closes(node: Node) -> None:
     async with Client(node.address, timeout=0.01) as client, asyncio.timeout(60):
         await client._stream.connected(None)
         dialers = [client._dialer(patience) for patience in (0.0, None, math.inf)]
@@ -119,6 +119,6 @@ async def test_a_reader_whose_patience_is_over_is_told_and_one_without_end_when_
         await waiting
 
 
-def test_a_patience_that_is_no_time_is_refused_at_once(node: Node) -> None:
+def test_invalid_patience_is_refused_at_once(node: Node) -> None:
     with pytest.raises(ValueError, match="patience"):
         Client("127.0.0.1:9980").watch("shops", patience=-1)

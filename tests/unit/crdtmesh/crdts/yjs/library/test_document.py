@@ -9,7 +9,7 @@ from pycrdt import Doc, Text
 from crdtmesh.crdts.yjs.library.document import Document
 
 
-def test_change_is_news_once_and_as_it_was_written() -> None:
+def test_change_is_reported_once_and_unmodified() -> None:
     doc: Doc[Any] = Doc({"body": Text("ab")})
     written, before = doc.get_update(), doc.get_state()
     del doc["body"][:1]
@@ -22,7 +22,7 @@ def test_change_is_news_once_and_as_it_was_written() -> None:
     assert doc.get_update() == copy.missing(b"\x00")
 
 
-def test_change_that_leans_on_another_comes_with_it() -> None:
+def test_dependent_change_is_reported_with_its_predecessor() -> None:
     doc: Doc[Any] = Doc({"body": Text("a")})
     first, before = doc.get_update(), doc.get_state()
     doc["body"] += "b"

@@ -116,7 +116,7 @@ def test_text_is_what_the_library_makes_of_all_updates(seed: int) -> None:
     assert str(alone.get("text", type=Text)) == str(sequence)
 
 
-def test_updates_that_wait_do_not_get_into_the_library() -> None:
+def test_pending_updates_are_not_passed_to_the_library() -> None:
     """In the library, each pending update costs as much as all earlier ones, and a peer can send any number."""
     writer = Sequence(7)
     updates = [writer.insert(number, "x") for number in range(2_000)]
