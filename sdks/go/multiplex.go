@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -148,6 +149,8 @@ func (m *multiplex) write(ctx context.Context, stream stream[wire.UnaryCalls, wi
 		}
 		select {
 		case <-m.hasWork:
+			// Callers that got their responses together make their next calls first, because each message costs the node.
+			runtime.Gosched()
 		case <-ctx.Done():
 			return
 		}
