@@ -145,7 +145,7 @@ class Model:
         voters = sum(1 << number for number in scenario.voters)
         nodes = [Node()] * scenario.nodes
         for number in scenario.voters:
-            has = number in scenario.confirmed
+            has = int(number in scenario.confirmed)
             nodes[number] = Node(1, voters, counts=True, has=has, promised=has)
         writes, made = [Write()] * len(scenario.writers), [("", 0)] * len(scenario.writers)
         told = [""] * (scenario.nodes + 2)
