@@ -74,7 +74,7 @@ def addresses(plan: ActorPlan) -> list[ActorAddress]:
 
 
 class ActorHandlers:
-    """What the handlers on one host have at hand."""
+    """The actor handlers on one host, with their shared state."""
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class ActorHandlers:
         return len(numbers)
 
     def beat(self, name: str) -> None:
-        """A timer was due."""
+        """Records that a timer fired."""
         self._book.beats.append(TimerRun(name=name, node=self.node, at_ns=self._scheduler.now_ns))
 
     def declare(self, system: System, plan: ActorPlan) -> None:

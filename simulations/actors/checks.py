@@ -58,7 +58,7 @@ def nothing_invented(book: ActorHistory, history: History, finals: Finals) -> li
     for node, actors in finals.items():
         for name, kept in actors.items():
             if name == CHIME:
-                continue  # it has no numbers of calls
+                continue  # its state holds no call numbers
             wrong = sorted(refused.intersection(kept.state))
             failures += [f"ask {number} of {name} failed and has its effect on {node}" for number in wrong]
             later = {ask.number for ask in book.asks if ask.later_ms}

@@ -52,7 +52,7 @@ class EventSampler:
 
 
 def told(node: SimulatedNode, actor: ActorAddress) -> tuple[int, ...]:
-    """The numbers of the calls in the history that a node has of an actor."""
+    """Returns the call numbers in a node's copy of an actor's history."""
     page = events_after(node.replica, _key(actor), 0, most=_ALL)
     return tuple(int(payloads.decode(event.type_url, event.payload)) for _, event in page.events)
 

@@ -1,6 +1,6 @@
-"""History of actors with one activation: calls, runs of handlers, runs of timers, and where actors were active.
+"""The recorded history of single-activation actors: calls, handler runs, timer runs and activations.
 
-The checkers look at nothing else.
+It is the checkers' only input about these actors.
 """
 
 from collections.abc import Iterable, Mapping
@@ -160,5 +160,5 @@ class ActorHistory:
 
 
 def _lost(ask: ActorCall, history: History) -> bool:
-    """Whether the disk that acknowledged it is gone."""
+    """Whether the disk that acknowledged the call has been lost."""
     return any(node == ask.node and ask.invoked_ns <= lost_ns for node, lost_ns in history.wipes)

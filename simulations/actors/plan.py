@@ -16,7 +16,7 @@ TWO_NODES: Final = 0.15
 # Every node is a voter and has a host, so the cost grows with the cube of the size: 32 nodes take half an hour.
 NODES_MAX: Final = 12
 
-# Schedules go on for so long after the last fault.
+# Schedules continue for this long after the last fault.
 HEALED_NS: Final = 20 * SECOND_NS
 
 

@@ -75,7 +75,7 @@ class ActorWork(Workload):
         ActivationSampler(mesh, scheduler=scheduler, book=self.book, history=history)
 
     def opened(self, node: SimulatedNode) -> None:
-        """A node runs: its activations are written down from here on."""
+        """Starts recording the activations of a node that has just started."""
 
         def activated(definition: ActorDefinition, now_ns: int) -> None:
             begun = self.book.activations.setdefault((node.name, definition.address.name), [])
@@ -128,7 +128,7 @@ class ActorWork(Workload):
         handlers.declare(system, self._plan)
 
     def unwell(self) -> list[str]:
-        """What is still to come."""
+        """Returns the work that is still outstanding."""
         if any(ask.outcome is Outcome.OPEN for ask in reversed(self.book.asks)):
             return ["an actor's answer is awaited"]
         for ask in self.book.unmade(self._history, wall_ms=self.book.patience_ms):
@@ -171,7 +171,7 @@ class ActorWork(Workload):
         return {name: self.held(node) for name, node in self._mesh.nodes.items() if node.is_ready}
 
     def held(self, node: SimulatedNode) -> Mapping[str, FinalActor]:
-        """What a node holds of each actor."""
+        """Returns a node's final state of each actor."""
         actors = [*addresses(self._plan), ActorAddress(SYSTEM, GONG), ActorAddress(SYSTEM, CHIME)]
         return {address.name: _kept(node, address) for address in actors}
 

@@ -228,7 +228,7 @@ class BareMesh:
     # --- the links
 
     def send(self, source: str, target: str, payload: bytes) -> None:
-        """Puts a message on its way."""
+        """Queues a message for delivery."""
         if frozenset((source, target)) not in self._cut:
             self._links[source, target].append(payload)
 

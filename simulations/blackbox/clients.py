@@ -112,7 +112,7 @@ class Client:
         self._open: list[asyncio.Task[None]] = []
 
     def stop(self) -> None:
-        """Begins nothing new."""
+        """Stops starting new calls."""
         self._is_stopped = True
 
     def opened(self, node: str) -> None:

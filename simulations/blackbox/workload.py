@@ -110,7 +110,7 @@ class BlackBox:
             client.opened(node)
 
     def stop(self) -> None:
-        """The faults are over: the clients begin nothing new."""
+        """Stops starting new calls, because the faults are over."""
         for client in self._clients:
             client.stop()
 

@@ -347,7 +347,7 @@ def touches(applied: Applied, event: EventRun) -> bool:
 
 
 def including(applied: Applied, event: EventRun) -> Applied:
-    """What was applied, and one event more."""
+    """Returns the applied set with one more event."""
     owner = event.shard, event.replica_id
     runs = applied.get(owner, ())
     merged: list[tuple[int, int]] = []

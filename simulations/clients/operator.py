@@ -68,7 +68,7 @@ class Stopper:
         self._is_over = False
 
     def start(self) -> None:
-        """Begins."""
+        """Starts stopping actors."""
         self._scheduler.after(int(self._rng.expovariate(1 / self._pause_ns_mean)), self._stop_one)
 
     def stop(self) -> None:

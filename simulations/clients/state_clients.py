@@ -37,7 +37,7 @@ DROPPED_PREFIX: Final = "dropped-"
 """Names of sets that are deleted as a whole now and then."""
 
 DELETIONS: Final = 0.1
-# Few, so that what was deleted is often added again.
+# Few elements, so that a deleted element is often added again.
 DROPPED_ELEMENTS: Final = 6
 
 BATCH_PARTS: Final = ("/lines", "/stock", "/total")

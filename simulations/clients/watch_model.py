@@ -123,7 +123,7 @@ _MISSING: Final = object()
 
 
 def _kept(key: EntryKey, value: PlainValue) -> PlainValue:
-    """A value as the model keeps it."""
+    """Converts a value to the model's representation."""
     if key.type_name in SETS and isinstance(value, list | tuple):
         return {_name(item): item for item in value}
     if key.type_name in MAPS and isinstance(value, Mapping):
@@ -132,7 +132,7 @@ def _kept(key: EntryKey, value: PlainValue) -> PlainValue:
 
 
 def _as_read(key: EntryKey, value: PlainValue) -> PlainValue:
-    """A value of a node as its readers get it."""
+    """Converts a node's value to what its readers receive."""
     shown: PlainValue = readable(values.plain_from_value(values.value_from_plain(key.type_name, value))[1])
     return shown
 

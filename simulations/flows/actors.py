@@ -30,7 +30,7 @@ SET: Final = "ORSet"
 
 
 def fan(index: int) -> ActorAddress:
-    """An instance that listens."""
+    """Returns the address of a subscribing instance."""
     return ActorAddress(SYSTEM, f"{FAN}-{index}", FAN)
 
 
@@ -48,7 +48,7 @@ class FlowHandlers:
         self._scheduler = scheduler
 
     def note(self, ctx: Context[Any], errand: int, part: Part, index: int = 0) -> None:
-        """Writes down that a handler runs."""
+        """Records that a handler runs."""
         now_ns = self._scheduler.now_ns
         step = Step(errand=errand, actor=ctx.actor, part=part, index=index, node=self._node, at_ns=now_ns)
         self._book.steps.append(step)

@@ -29,7 +29,7 @@ class Nodes(Protocol):
 
 
 class ErrandEndpoint:
-    """Takes errands to their nodes, and tells their clients what became of them."""
+    """Delivers errands to their nodes, and reports the outcomes to the clients."""
 
     def __init__(self, mesh: Nodes, *, scheduler: Scheduler, trace: Trace) -> None:
         self._mesh = mesh

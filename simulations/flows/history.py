@@ -21,7 +21,7 @@ class Way(enum.StrEnum):
 
 
 class Part(enum.StrEnum):
-    """What an actor was called for: the name of its action."""
+    """The role of a call in an errand, which is also the name of its action."""
 
     BEGIN = "begin"
     EFFECT = "effect"

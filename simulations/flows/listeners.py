@@ -20,7 +20,7 @@ AWAY_NS_MAX: Final = 2 * SECOND_NS
 
 
 class ChannelClient(EdgeContext):
-    """One client that listens for as long as the run lasts, to one node after the other."""
+    """A client that subscribes for the whole run, moving from node to node."""
 
     def __init__(
         self,

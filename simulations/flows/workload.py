@@ -92,13 +92,13 @@ class FlowWork(Workload):
         return self._roll.missing()
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Broken promises."""
+        """Returns the violated guarantees."""
         del was_peaceful
         finals = {name: _kept(node) for name, node in self._mesh.nodes.items() if node.is_ready}
         return check_flows(self.book, self._history, finals)
 
     def counted(self) -> Mapping[str, int]:
-        """What happened, for the report."""
+        """Returns event counts for the report."""
         heard = sum(len(session.heard) for session in self.book.sessions)
         return {"flow.errands": len(self.book.errands), "flow.steps": len(self.book.steps), "flow.heard": heard}
 

@@ -45,7 +45,7 @@ class FuzzFailure(Exception):
 
 @dataclass(frozen=True, slots=True)
 class BlockResult:
-    """What one block did: packets given, those refused, claims that got in, and resident memory afterwards."""
+    """The result of one block: packets sent and rejected, members admitted, and resident memory afterwards."""
 
     block: int
     packets: int

@@ -183,7 +183,7 @@ def analytic(members: int, config: SwimConfig = LAN) -> dict[str, float]:
 
 
 def report(options: ScaleOptions, *, progress: Callable[[str], None] = lambda _text: None) -> dict[str, Any]:
-    """All sizes, and how flat the traffic is over them."""
+    """Measures all sizes, and reports how the traffic varies with the size."""
     sizes = []
     for size in options.sizes:
         sizes.append(measure(size, options))

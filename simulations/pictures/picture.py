@@ -100,7 +100,7 @@ class Moment:
 
 @dataclass(slots=True, kw_only=True)
 class Picture:
-    """All that can be drawn of a run; lists are in order of their begin."""
+    """The drawable content of a run. Lists are sorted by start time."""
 
     header: Header
     nodes: list[str]

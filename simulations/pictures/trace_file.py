@@ -114,11 +114,11 @@ class TraceRecorder:
         self._groups[group].add(self._count, line)
 
     def left_out(self) -> dict[str, int]:
-        """How many notes were not kept, by group."""
+        """Returns the number of dropped notes, by group."""
         return {name: window.left_out for name, window in self._groups.items() if window.left_out}
 
     def lines(self) -> Iterator[dict[str, Any]]:
-        """What was kept, in order."""
+        """Yields the retained notes in order."""
         kept = [entry for window in self._groups.values() for entry in window.entries()]
         yield from (line for _, line in sorted(kept, key=lambda entry: entry[0]))
 

@@ -77,7 +77,7 @@ def keep_what_was_removed_before_a_handover(patch: Patch) -> None:
 
 
 def leave_the_last_word_to_an_earlier_run(patch: Patch) -> None:
-    """What a node offers now is known to all, whatever time its clock showed before."""
+    """Peers learn a node's current offers, whatever time its clock showed before."""
     patch.setattr(Announcer, "_contradict", lambda self: None)
 
 
@@ -168,7 +168,7 @@ def let_the_order_of_a_set_reach_bytes(patch: Patch) -> None:
 
 
 def leave_the_log_out_of_backups(patch: Patch) -> None:
-    """What came since the last checkpoint is in a backup too."""
+    """A backup also contains the writes since the last checkpoint."""
 
     def back_up(self: Machine) -> None:
         original(self)

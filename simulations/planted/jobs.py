@@ -178,7 +178,7 @@ def an_owner_stays_down(plan: RunPlan) -> RunPlan:
 
 
 def one_of_two_stays_down(plan: RunPlan) -> RunPlan:
-    """The same in a mesh of two nodes."""
+    """Like `an_owner_stays_down`, in a mesh of two nodes."""
     return replace(an_owner_stays_down(plan), nodes=2)
 
 

@@ -356,7 +356,7 @@ def many_brief(plan: RunPlan) -> RunPlan:
     """Nothing but updates that do not wait for the disk, and a crash of all nodes when most should be on it."""
     workload = replace(plan.workload, clients=6, think_ns_mean=200 * MILLISECOND_NS, brief=1.0, up_counter=0, read=0)
     rules = ((f"{BRIEF_PREFIX}*", 100),)
-    # What a repair or a checkpoint brings is on disk at once, so both are rare.
+    # Repairs and checkpoints write to disk immediately, so make both rare.
     replication = ReplicationOptions(durability_rules=rules, repair_interval_ns=30 * SECOND_NS)
     faults = FaultPlan(crashes=1, disk_losses=0.0, all_at_once=1.0, down_ns_max=SECOND_NS)
     workload = replace(workload, mix=(("ORSet", 0.0),), expiring=0.0, overload_clients=0)

@@ -49,7 +49,7 @@ def list_what_this_node_has(patch: Patch) -> None:
     """A list at a level is joined from as many voters as it says, as a read of one entry is."""
 
     async def read_range_at(self: ReplicaRequests, *_: Any, **__: Any) -> None:
-        """Asks nobody."""
+        """Returns without asking any voter."""
 
     patch.setattr(ReplicaRequests, "read_range_at", read_range_at)
 
@@ -113,7 +113,7 @@ def make_an_event_of_each_key(patch: Patch) -> None:
 
 
 def forget_operation_ids(patch: Patch) -> None:
-    """What was done under an id is not done again under it."""
+    """An operation id is applied at most once."""
     patch.setattr(operation_ids, "is_repeated", lambda kept, operation_id, *, wall_ms: False)
 
 
@@ -126,7 +126,7 @@ def delete_nothing(patch: Patch) -> None:
 
 
 def expire_at_half_of_the_time(patch: Patch) -> None:
-    """An entry lives for as long as it was told."""
+    """An entry lives for its full TTL."""
 
     def writing(cell: Any, ttl_ms: int, *, wall_ms: int) -> Operation:
         return original(cell, ttl_ms // 2, wall_ms=wall_ms)
@@ -223,7 +223,7 @@ def trim_above_what_is_applied(patch: Patch) -> None:
 
 
 def _without_gaps(context: Any) -> Any:
-    """For each replica id all up to the last dot that is known."""
+    """Returns the context with all gaps filled, up to each replica id's last known dot."""
     full = context.copy()
     for replica in context.replicas():
         full.add_run(replica << 44 | 1, replica << 44 | context.greatest(replica))
@@ -288,7 +288,7 @@ def actions_on_lossy_links(plan: RunPlan) -> RunPlan:
 
 
 def tokens_elsewhere(plan: RunPlan) -> RunPlan:
-    """Tokens that travel faster than what they hold."""
+    """Session tokens that reach a node before their events do."""
     loss = PathShape(delay_ns_max=500 * MILLISECOND_NS, loss=0.3)
     return replace(_asking(plan, write=1.0, follow=2.0), payload_loss=loss)
 

@@ -55,7 +55,7 @@ def delete_an_actor_but_not_its_state(patch: Patch) -> None:
 
 
 def actors_are_stopped(plan: RunPlan) -> RunPlan:
-    """Few actors, called and stopped all the time; nothing goes wrong beside that."""
+    """A few actors that are constantly called and stopped, without other faults."""
     workload = WorkloadPlan(
         clients=6,
         think_ns_mean=100 * MILLISECOND_NS,

@@ -12,7 +12,7 @@ KEY: Final = EntryKey("shop", "list", "ORSet")
 
 
 def read(mesh: Run, name: str) -> object:
-    """What a node reads; "nothing" when too few voters answer."""
+    """Returns the result of a node's majority read, or "nothing" if too few voters respond."""
     node = mesh.cluster.nodes[name]
     reading = node.loop.create_task(node.engine.requests.read_at(KEY, MAJORITY, timeout_ns=2 * SECOND_NS))
     mesh.advance(3)

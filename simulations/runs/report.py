@@ -83,7 +83,7 @@ class Report:
         return hashlib.blake2b(text.encode(), digest_size=16).hexdigest()
 
     def as_dict(self) -> dict[str, Any]:
-        """Everything, for JSON."""
+        """Returns the whole report for JSON output."""
         return {
             "seeds": self.seeds,
             "failures": len(self.failed),

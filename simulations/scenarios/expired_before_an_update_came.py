@@ -24,7 +24,7 @@ def run() -> list[str]:
         problems.append(f"expected the bread alone at b, got {hand.value('b', 'basket', 'ORSet')!r}")
     hand.wall_ms += TTL_MS + GRACE_MS + 2 * TAKEOVER_MS
     _remove(hand, "b")
-    hand.deliver("b", "a")  # a's own clock has not told it yet
+    hand.deliver("b", "a")  # the entry has not expired by a's clock yet
     hand.settle()
     for name in ("a", "b"):
         hand.tick(name)

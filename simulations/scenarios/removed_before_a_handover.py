@@ -22,10 +22,10 @@ def run() -> list[str]:
     hand.ask("b", "a")
     hand.deliver("b", "a")  # b's digest
     hand.deliver("a", "b")
-    hand.deliver("b", "a")  # what b has applied, which is below what a can look up
-    hand.tick("a")  # offers
+    hand.deliver("b", "a")  # b's applied set, which is below a's trim point
+    hand.tick("a")  # a offers the shard
     hand.deliver("a", "b")
-    hand.tick("b")  # has compared
+    hand.tick("b")  # b has compared the bucket hashes
     hand.deliver("c", "b")
     problems = []
     if hand.value("b", "basket", "ORSet") != ("milk",):

@@ -37,7 +37,7 @@ def run() -> list[str]:
             if isinstance(output, Persist):
                 disk.apply(output.records)
                 replica.persisted(output.seq, now_ns=0)
-        # What a start after a crash at this moment would find.
+        # Check what a restart after a crash at this moment would load.
         if _started(disk, number).digest("shop") != replica.digest("shop"):
             problems.append(f"after update {number - 1} the disk holds something else than was written")
     return problems

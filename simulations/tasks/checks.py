@@ -1,4 +1,4 @@
-"""The contract of durable calls, as checks of one run. Each returns sentences about broken promises."""
+"""The contract of durable calls, as checks of one run. Each check returns a message per violation."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -130,7 +130,7 @@ CHECKERS: Final = (
 
 
 def check_tasks(book: TaskHistory, history: History, finals: Finals) -> list[str]:
-    """Runs all checks, and returns a few sentences of each."""
+    """Runs all checks, and returns the first few violations of each."""
     return [f"{check.__name__}: {text}" for check in CHECKERS for text in list(check(book, history, finals))[:3]]
 
 

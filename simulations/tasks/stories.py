@@ -53,7 +53,7 @@ class Story:
         self.cluster.network.mend(paths)
 
     def wait_for(self, is_reached: Callable[[], object], seconds: float, *, step: float = 0.1) -> None:
-        """Lets time pass until a condition holds, at most so long."""
+        """Advances time until a condition holds, for at most `seconds`."""
         for _ in range(round(seconds / step)):
             if is_reached():
                 return

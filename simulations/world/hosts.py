@@ -137,7 +137,7 @@ class _NodeEnd:
 
 
 class _HostEnd:
-    """What the SDK sees of the stream, and of the channel that it opens it on."""
+    """The SDK's side of the stream, which also acts as its channel."""
 
     def __init__(self, requests: Pipe, responses: Pipe) -> None:
         self._requests = requests

@@ -431,7 +431,7 @@ class SimulatedNode:
         self.engine.wake()
 
     def counted(self) -> dict[str, int]:
-        """What the engine has counted that an operator should see."""
+        """Returns the engine's counters that an operator should see."""
         if not self._is_ready:
             return {}
         counters = self.engine.counters
