@@ -116,7 +116,7 @@ def later_but_not_never(book: ActorHistory, history: History, finals: Finals) ->
     return [f"ask {ask.number} of {ask.actor.name}, kept by {ask.node}, was never made" for ask in unmade]
 
 
-def kept_calls_are_made(book: ActorHistory, history: History, finals: Finals) -> list[str]:
+def outbox_calls_run(book: ActorHistory, history: History, finals: Finals) -> list[str]:
     """A delayed call that a turn requested runs if the turn was acknowledged.
 
     A clock that was far ahead during the turn may postpone the call by its error.
@@ -131,7 +131,7 @@ def kept_calls_are_made(book: ActorHistory, history: History, finals: Finals) ->
     ]
 
 
-def kept_calls_have_a_turn(book: ActorHistory, history: History, finals: Finals) -> list[str]:
+def outbox_calls_have_a_turn(book: ActorHistory, history: History, finals: Finals) -> list[str]:
     """A delayed call that a turn requested is applied only if the turn took effect, and at most once."""
     failures = []
     for ask in _ringing(book, history):
@@ -195,8 +195,8 @@ CHECKERS: Final[tuple[Checker, ...]] = (
     run_once,
     seen_by_the_next,
     later_but_not_never,
-    kept_calls_are_made,
-    kept_calls_have_a_turn,
+    outbox_calls_run,
+    outbox_calls_have_a_turn,
     ticks_run_once,
     claimed_ticks_run,
     each_event_once,

@@ -19,7 +19,7 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler
 from simulations.actors.actors import CHIME, CLOCK, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
-from simulations.actors.checks import Finals, check_actors, check_in_peace, claimed_ticks_run, kept_calls_are_made
+from simulations.actors.checks import Finals, check_actors, check_in_peace, claimed_ticks_run, outbox_calls_run
 from simulations.actors.clients import ActorClient, CallEndpoints, Nodes
 from simulations.actors.events import EventSampler, told
 from simulations.actors.history import ActorHistory, FinalActor, TimerRun
@@ -135,7 +135,7 @@ class ActorWork(Workload):
             return [f"ask {ask.number} of {ask.actor.name}, kept by {ask.node}, was not made yet"]
         finals = self._finals()
         unmade = (
-            kept_calls_are_made(self.book, self._history, finals) or claimed_ticks_run(self.book, self._history, finals)
+            outbox_calls_run(self.book, self._history, finals) or claimed_ticks_run(self.book, self._history, finals)
         )[:1]
         return unmade or self._silent()
 
@@ -187,11 +187,11 @@ def _kept(node: SimulatedNode, address: ActorAddress) -> FinalActor:
     if view is None:
         return FinalActor((), frozenset())
     state = opaque.from_plain(opaque.current(view.store))
-    lost = [loser for _, loser in opaque.losing_siblings(view.store)]
+    lost = [sibling for _, sibling in opaque.losing_siblings(view.store)]
     aside = node.replica.read(key._replace(type_name=opaque.SIBLINGS_TYPE))
     put = {} if aside is None else aside.value()
     lost += [opaque.from_plain(value) for value in put.values()] if isinstance(put, dict) else []
-    aside_numbers = frozenset(number for loser in lost for number in _numbers(loser))
+    aside_numbers = frozenset(number for sibling in lost for number in _numbers(sibling))
     events = told(node, address) if address.name.startswith(LEDGER) else None
     return FinalActor(tuple(_numbers(state)), aside_numbers, events)
 

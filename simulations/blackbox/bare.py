@@ -369,9 +369,9 @@ def wrong(history: Sequence[Call], last: Sequence[Any]) -> list[str]:
     expected = {call.value: call.expected for call in history if call.value}
     done = [call for call in history if call.value != "" and call.outcome in (STATE_CHANGED, STATE_REPEATED)]
     stood = {last[0], *(call.found for call in history if isinstance(call.outcome, str))} & expected.keys()
-    followers = {(call.expected, call.value or f"removal {call.began}") for call in done}
-    followers |= {(expected[value], value) for value in stood}
-    counts = Counter(before for before, _ in followers if before)
+    successions = {(call.expected, call.value or f"removal {call.began}") for call in done}
+    successions |= {(expected[value], value) for value in stood}
+    counts = Counter(before for before, _ in successions if before)
     failures = [f"{count} writes followed {before}" for before, count in counts.items() if count > 1]
     if any(call.value is None for call in history):
         return failures

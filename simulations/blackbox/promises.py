@@ -20,7 +20,7 @@ class Clients(enum.StrEnum):
     """The kinds of client that exercise a guarantee."""
 
     ACTORS = "actors"
-    CALLS_FOR_LATER = "later"
+    DELAYED_CALLS = "later"
     SESSIONS = "sessions"
     TOUCHES = "touches"
     SEATS = "seats"
@@ -58,7 +58,7 @@ class Promise:
 PROMISES: Final[tuple[Promise, ...]] = (
     Promise(checks.acknowledged_once, Clients.ACTORS, is_common=False),
     Promise(checks.one_order, Clients.ACTORS, is_common=False),
-    Promise(checks.later_is_made, Clients.CALLS_FOR_LATER),
+    Promise(checks.later_is_made, Clients.DELAYED_CALLS),
     Promise(checks.session_sees_itself, Clients.SESSIONS),
     Promise(checks.touched_lives, Clients.TOUCHES),
     Promise(agreed_checks.seats_in_order, Clients.SEATS, is_common=False),

@@ -54,7 +54,7 @@ class Nodes(Protocol):
         ...
 
 
-class Door:
+class NodeEndpoint:
     """The endpoint of one node process for black-box clients."""
 
     def __init__(self, node: SimulatedNode) -> None:
@@ -62,7 +62,7 @@ class Door:
         self.state = StateServicer(node.engine, self.calls, system=SYSTEM)
 
 
-Ask = Callable[[Door, SimulatedNode, EdgeContext], Awaitable[Any]]
+Ask = Callable[[NodeEndpoint, SimulatedNode, EdgeContext], Awaitable[Any]]
 
 
 class SimulatedMesh:
@@ -76,7 +76,7 @@ class SimulatedMesh:
         self._loop = loop
         self._scheduler = scheduler
         self._trace = trace
-        self._doors: dict[str, tuple[SimulatedNode, Door]] = {}
+        self._endpoints: dict[str, tuple[SimulatedNode, NodeEndpoint]] = {}
         self._open: dict[asyncio.Future[Any], SimulatedNode] = {}
 
     def now_ns(self) -> int:
@@ -108,7 +108,9 @@ class SimulatedMesh:
             del metadata
             name = method.partition(".")[2]
             return await self._ask(
-                node, timeout or GRACE_S, lambda door, _, context: getattr(door.state, name)(whole(request), context)
+                node,
+                timeout or GRACE_S,
+                lambda endpoint, _, context: getattr(endpoint.state, name)(whole(request), context),
             )
 
         return StateClient(unary)
@@ -142,18 +144,18 @@ class SimulatedMesh:
         node.loop.call_soon(arrive)
 
     def _arrive(self, node: SimulatedNode, timeout_s: float, ask: Ask, answer: asyncio.Future[Any]) -> None:
-        known = self._doors.get(node.name)
+        known = self._endpoints.get(node.name)
         if known is None or known[0] is not node:
-            known = self._doors[node.name] = (node, Door(node))
+            known = self._endpoints[node.name] = (node, NodeEndpoint(node))
         node.loop.create_task(self._serve(known[1], node, timeout_s, ask, answer))
 
     async def _serve(
-        self, door: Door, node: SimulatedNode, timeout_s: float, ask: Ask, answer: asyncio.Future[Any]
+        self, endpoint: NodeEndpoint, node: SimulatedNode, timeout_s: float, ask: Ask, answer: asyncio.Future[Any]
     ) -> None:
         due_s = node.loop.time() + timeout_s
         try:
             async with asyncio.timeout(timeout_s + GRACE_S):
-                found = await ask(door, node, EdgeContext(lambda: max(0.0, due_s - node.loop.time())))
+                found = await ask(endpoint, node, EdgeContext(lambda: max(0.0, due_s - node.loop.time())))
         except Aborted as error:
             trailers = dict(error.trailers)
             found = error_for(trailers.get(ERROR_TRAILER, ""), str(error), _outcome(error.is_certain))
@@ -234,12 +236,14 @@ class BlackBoxWork(Workload):
         return {"blackbox.requests": len(self.record.requests)}
 
 
-async def _invoke(actor: ActorRef, call: Invocation, door: Door, node: SimulatedNode, context: EdgeContext) -> Any:
+async def _invoke(
+    actor: ActorRef, call: Invocation, endpoint: NodeEndpoint, node: SimulatedNode, context: EdgeContext
+) -> Any:
     del context
     type_url, payload = payloads.encode(call.argument)
     metadata = {OPERATION_METADATA: call.operation_id} if call.operation_id else {}
     scheduled_ms = node.wall_ms() + int(call.delay_s * 1000) if call.delay_s else 0
-    reply = await door.calls.invoke(
+    reply = await endpoint.calls.invoke(
         ActorAddress(*actor),
         call.action,
         type_url=type_url,

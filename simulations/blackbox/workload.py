@@ -29,7 +29,7 @@ from simulations.world.scheduler import SECOND_NS
 
 KINDS: Final[dict[Clients, type[Client]]] = {
     Clients.ACTORS: ActorClient,
-    Clients.CALLS_FOR_LATER: LaterClient,
+    Clients.DELAYED_CALLS: LaterClient,
     Clients.SESSIONS: SessionClient,
     Clients.TOUCHES: TouchClient,
     Clients.SEATS: SeatClient,

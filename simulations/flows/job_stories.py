@@ -49,9 +49,9 @@ def isolated_node_returns_during_long_jobs(seed: int) -> list[str]:
         run.advance(12)
         jobs = [work.submit("n1", work_ms=18_000) for _ in range(8)]
         run.advance(2)
-        network.mend(_between("n3", "n2"))
+        network.heal(_between("n3", "n2"))
         run.advance(10)
-        network.mend(_between("n3", "n1"))
+        network.heal(_between("n3", "n1"))
         run.advance(15)
         return _verdict(run, work, *jobs)
 
@@ -65,12 +65,12 @@ def local_job_reaches_the_majority(seed: int) -> list[str]:
         job = work.submit("n1", work_ms=3_000)
         run.advance(1)
         network.cut(_between("n1", "n2"))
-        network.mend(_between("n2", *majority))
+        network.heal(_between("n2", *majority))
         run.advance(5)
         work.endpoint.send(work.endpoint.cancel, "n3", job)
         work.endpoint.send(work.endpoint.result, "n1", job)
         run.advance(2)
         stalled = [] if any(each.node == "n1" for each in job.reports) else ["the isolated node reported no outcome"]
-        network.mend(_between("n1", "n2", *majority))
+        network.heal(_between("n1", "n2", *majority))
         run.advance(10)
         return _verdict(run, work, job) + stalled

@@ -33,7 +33,7 @@ BUCKETS: Final = 6
 KEYS_PER_BUCKET: Final = 6
 STEPS: Final = 400
 # Time limit for convergence. An audit runs every two seconds against one of at most three peers.
-MENDED_S_MAX: Final = 240
+HEALED_S_MAX: Final = 240
 
 
 @cache
@@ -87,7 +87,7 @@ class HandoverMesh:
             for other in self.replicas:
                 if one < other and (one, other) not in self._links:
                     self._link(one, other)
-        for _ in range(MENDED_S_MAX):
+        for _ in range(HEALED_S_MAX):
             self._arrive()
             if not self._wrong():
                 break
@@ -103,7 +103,7 @@ class HandoverMesh:
             self._update: 8,
             self._message: 80,
             self._break: 3,
-            self._mend: 4,
+            self._heal: 4,
             self._join: 1,
             self._crash: 1,
             self._forget: 2,
@@ -153,7 +153,7 @@ class HandoverMesh:
         if self._links:
             self._cut(*self.rng.choice(list(self._links)))
 
-    def _mend(self) -> None:
+    def _heal(self) -> None:
         one, other = self.rng.sample(list(self.replicas), 2)
         if (one, other) not in self._links:
             self._link(one, other)

@@ -46,7 +46,7 @@ def publisher_restarts_before_its_push(seed: int) -> list[str]:
         work.publish(publisher)
         run.advance(0.3)
         cluster.crash(publisher, wipe=False)
-        cluster.network.mend(paths)
+        cluster.network.heal(paths)
         with _losing_repairs(owner):
             cluster.restart(publisher)
             run.advance(3)

@@ -148,7 +148,7 @@ def _nodes(lines: Iterable[Line]) -> list[str]:
 
 
 def _bands(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
-    yield from _cut_off(lines, end_ns)
+    yield from _partitioned(lines, end_ns)
     down: dict[str, tuple[int, str]] = {}
     for line in lines:
         at_ns, kind = line["t"], line["kind"]
@@ -164,7 +164,7 @@ def _bands(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
         yield Band(node=node, kind="down", begin_ns=begin_ns, end_ns=end_ns, text=text)
 
 
-def _cut_off(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
+def _partitioned(lines: Sequence[Line], end_ns: int) -> Iterable[Band]:
     """Yields one band for each period in which a node was partitioned from the same peers."""
     paths: set[tuple[str, str]] = set()
     since: dict[str, tuple[int, str]] = {}
@@ -188,7 +188,7 @@ def _unreached(node: str, paths: Iterable[tuple[str, str]]) -> str:
     silent = {other for other, target in paths if target == node}
     deaf = {other for source, other in paths if source == node}
     parts = (
-        ("cut off from", silent & deaf),
+        ("partitioned from", silent & deaf),
         ("does not reach", deaf - silent),
         ("does not hear", silent - deaf),
     )
@@ -196,7 +196,7 @@ def _unreached(node: str, paths: Iterable[tuple[str, str]]) -> str:
 
 
 def _arrows(lines: Iterable[Line]) -> Iterable[Arrow]:
-    under_way: dict[tuple[str, ...], deque[Line]] = defaultdict(deque)
+    in_flight: dict[tuple[str, ...], deque[Line]] = defaultdict(deque)
     last: dict[tuple[str, ...], int] = {}
     for line in lines:
         layer = _LAYERS.get(line["kind"].removesuffix("_sent"))
@@ -204,14 +204,14 @@ def _arrows(lines: Iterable[Line]) -> Iterable[Arrow]:
             continue
         key = (layer, line["from"], line["to"], line["digest"])
         if line["kind"].endswith("_sent"):
-            under_way[key].append(line)
+            in_flight[key].append(line)
             last[key] = line["t"]
             continue
-        waiting = under_way[key]
+        waiting = in_flight[key]
         # A duplicated packet uses the send time of the original.
         sent_ns: int = waiting.popleft()["t"] if waiting else last.setdefault(key, line["t"])
         yield _arrow(layer, line, sent_ns, line["t"])
-    for (layer, *_), waiting in under_way.items():
+    for (layer, *_), waiting in in_flight.items():
         for line in waiting:
             yield _arrow(layer, line, line["t"], None)
 

@@ -77,9 +77,9 @@ def leave_later_calls_to_their_owner(patch: Patch) -> None:
 def keep_one_loser(patch: Patch) -> None:
     """Every losing sibling is saved under its own key."""
 
-    def save_sibling(stamp: str, loser: OpaqueState) -> Operation:
+    def save_sibling(stamp: str, sibling: OpaqueState) -> Operation:
         del stamp
-        return Operation("put", ("last", to_plain(loser)))
+        return Operation("put", ("last", to_plain(sibling)))
 
     patch.setattr(opaque, "save_sibling", save_sibling)
 

@@ -164,7 +164,7 @@ PLANTED: Sequence[Planted] = (
     Planted(share_a_ballot, history=history, first=11),
     Planted(show_the_latest_by_the_clock, history=history, first=36),
     Planted(tell_what_was_only_found, history=history, first=25),
-    Planted(watch_the_latest_by_the_clock, scenario="overtaken_with_a_later_time"),
+    Planted(watch_the_latest_by_the_clock, scenario="preempted_with_a_later_timestamp"),
     Planted(write_on_after_a_later_ballot, scenario="written_under_an_old_ballot"),
 )
 """The bugs of this module."""

@@ -61,7 +61,7 @@ def keep_histories_by_the_own_clock(patch: Patch) -> None:
 
 PLANTED: Sequence[Planted] = (
     Planted(keep_histories_by_the_own_clock, scenario="history_with_a_wrong_clock"),
-    Planted(copy_events_before_they_count, scenario="event_of_an_overtaken_turn"),
+    Planted(copy_events_before_they_count, scenario="event_of_a_preempted_turn"),
     Planted(put_events_beside_after_they_left, scenario="dead_after_it_moved_events"),
     Planted(write_events_behind_their_state, history=ledger_history),
 )

@@ -15,15 +15,15 @@ from typing import Any, Final
 from simulations.planted.actors import PLANTED as PLANTED_ACTORS
 from simulations.planted.agreement import PLANTED as PLANTED_AGREEMENT
 from simulations.planted.blackbox import PLANTED as PLANTED_BLACKBOX
+from simulations.planted.bootstrap import PLANTED as PLANTED_BOOTSTRAP
 from simulations.planted.flows import PLANTED as PLANTED_FLOWS
-from simulations.planted.followers import PLANTED as PLANTED_FOLLOWERS
-from simulations.planted.founding import PLANTED as PLANTED_FOUNDING
 from simulations.planted.handovers import PLANTED as PLANTED_HANDOVERS
 from simulations.planted.histories import PLANTED as PLANTED_HISTORIES
 from simulations.planted.jobs import PLANTED as PLANTED_JOBS
-from simulations.planted.kept_calls import PLANTED as PLANTED_KEPT_CALLS
 from simulations.planted.messages import PLANTED as PLANTED_MESSAGES
+from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
 from simulations.planted.patching import Patch
+from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
 from simulations.planted.replication import PLANTED, Focus, Planted
 from simulations.planted.state import PLANTED as PLANTED_STATE
 from simulations.planted.stops import PLANTED as PLANTED_STOPS
@@ -45,17 +45,17 @@ BUGS: Final = (
     *PLANTED,
     *PLANTED_STATE,
     *PLANTED_ACTORS,
-    *PLANTED_KEPT_CALLS,
+    *PLANTED_OUTBOX_CALLS,
     *PLANTED_TASKS,
     *PLANTED_HISTORIES,
-    *PLANTED_FOLLOWERS,
+    *PLANTED_PROJECTIONS,
     *PLANTED_FLOWS,
     *PLANTED_MESSAGES,
     *PLANTED_JOBS,
     *PLANTED_STOPS,
     *PLANTED_BLACKBOX,
     *PLANTED_AGREEMENT,
-    *PLANTED_FOUNDING,
+    *PLANTED_BOOTSTRAP,
     *PLANTED_HANDOVERS,
 )
 """All that can be planted."""

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, PUSH_BATCH_NS
-from simulations.actors.followers import FollowerWork
 from simulations.actors.plan import draw_actors, with_actors, with_tasks
+from simulations.actors.projections import ProjectionWork
 from simulations.actors.workload import ActorWork
 from simulations.blackbox.plan import draw_blackbox, with_additions, with_blackbox, with_list_changes
 from simulations.blackbox.promises import chosen
@@ -154,7 +154,7 @@ class Run:
         if plan.actors is not None:
             found.append(ActorWork(plan.actors, self.cluster, **shared))
             if plan.actors.follows:
-                found.append(FollowerWork(plan.actors, self.cluster))
+                found.append(ProjectionWork(plan.actors, self.cluster))
         if plan.tasks is not None:
             found.append(TaskWork(plan, self.cluster, **shared))
         if plan.flows is not None:

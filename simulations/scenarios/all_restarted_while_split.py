@@ -29,6 +29,6 @@ def _restart_split(mesh: Run) -> list[str]:
     for name in cluster.names:
         cluster.restart(name)
     mesh.advance(20)
-    cluster.network.mend(split)
+    cluster.network.heal(split)
     mesh.heal()
     return mesh.verdict(mesh.settle()).failures

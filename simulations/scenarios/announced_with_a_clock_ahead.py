@@ -30,6 +30,6 @@ def _announce_twice(mesh: Run) -> list[str]:
     cluster.network.cut(paths)
     cluster.restart(late)
     mesh.advance(5)
-    cluster.network.mend(paths)
+    cluster.network.heal(paths)
     mesh.heal()
     return mesh.verdict(mesh.settle()).failures

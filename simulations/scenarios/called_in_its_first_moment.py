@@ -17,7 +17,7 @@ from simulations.world.partitions import around
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    return [*_call("added"), *_call("without its disk"), *_call("behind a cut")]
+    return [*_call("added"), *_call("without its disk"), *_call("in a partition")]
 
 
 def _call(kind: str) -> list[str]:
@@ -35,11 +35,11 @@ def _call(kind: str) -> list[str]:
             name = last
             cluster.crash(name, wipe=True)
             mesh.advance(1)
-            split = around(name, cluster.names) if kind == "behind a cut" else split
+            split = around(name, cluster.names) if kind == "in a partition" else split
             cluster.network.cut(split)
             cluster.restart(name)
         told.append(take(mesh, name, None, "bert"))
-        cluster.network.mend(split)
+        cluster.network.heal(split)
         mesh.advance(10)
         told += [take(mesh, each, "anna", "anna") for each in cluster.names]
         second = (True, "bert") if split else (False, "anna")

@@ -33,7 +33,7 @@ def _lose_disks(mesh: Run) -> list[str]:
         return ["three of five are no majority"]
     for name in (first, *lost):
         cluster.crash(name, wipe=name != first)
-    cluster.network.mend(split)
+    cluster.network.heal(split)
     for name in lost:
         cluster.restart(name)
     mesh.advance(10)

@@ -39,7 +39,7 @@ def run() -> list[str]:
         paths += (more := around(away, [away, joined]))
         cluster.network.cut(more)
         mesh.advance(15)
-        cluster.network.mend(paths)
+        cluster.network.heal(paths)
         mesh.advance(15)
         return [f"{name} has {held}" for name in cluster.names if (held := play(mesh, partial(_get, name))) != ["milk"]]
 

@@ -31,7 +31,7 @@ def _remove(mesh: Run) -> list[str]:
     writer = cluster.nodes[many[0]]
     writer.replica.update(KEY, [Operation("add", ("milk",))], ticket=None, wall_ms=writer.wall_ms())
     told = {name: read(mesh, name) for name in (many[0], few[0])}
-    cluster.network.mend(split)
+    cluster.network.heal(split)
     mesh.advance(20)
     late = read(mesh, few[0])
     return [

@@ -50,7 +50,7 @@ class Story:
         paths = around(node, self.cluster.names)
         self.cluster.network.cut(paths)
         yield
-        self.cluster.network.mend(paths)
+        self.cluster.network.heal(paths)
 
     def wait_for(self, is_reached: Callable[[], object], seconds: float, *, step: float = 0.1) -> None:
         """Advances time until a condition holds, for at most `seconds`."""
@@ -115,9 +115,9 @@ def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
         story.wait_for(lambda: task.runs, 20)
         story.advance(6)
         working = task.runs[0].node if task.runs else story.others[0]
-        network.mend(cuts.pop(next(name for name in story.others if name != working)))
+        network.heal(cuts.pop(next(name for name in story.others if name != working)))
         story.advance(20)
-        network.mend(cuts[working])
+        network.heal(cuts[working])
         story.wait_for(lambda: task.has_succeeded, 40)
         story.advance(1)
         return story.verdict(task)

@@ -229,7 +229,7 @@ class Cluster:
         """Starts a node that is down from its disk. A node that rejects its disk gets an empty disk."""
         if name in self.nodes or name not in self._machines:
             return False
-        self.network.mend(self.off.pop(name, []))
+        self.network.heal(self.off.pop(name, []))
         machine = self._machines[name]
         try:
             node = SimulatedNode(name, world=self, disk=machine.disk, clock=machine.clock, rng=machine.rng())

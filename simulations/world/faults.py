@@ -195,7 +195,7 @@ class FaultInjector:
         self.armed.clear()
         self._last_commits.clear()
         for paths in self._cuts:
-            self._network.mend(paths)
+            self._network.heal(paths)
         self._cuts.clear()
         for name in names:
             self._restart(name)
@@ -251,13 +251,13 @@ class FaultInjector:
         cut = list(paths)  # copied, because `_cuts` compares by identity
         self._network.cut(cut)
         self._cuts.append(cut)
-        self._scheduler.after(duration_ns, partial(self._mend, cut))
+        self._scheduler.after(duration_ns, partial(self._heal_paths, cut))
 
-    def _mend(self, paths: list[Path]) -> None:
+    def _heal_paths(self, paths: list[Path]) -> None:
         if not self._is_healed:
             self._trace.note("mend")
             self._cuts = [cut for cut in self._cuts if cut is not paths]
-            self._network.mend(paths)
+            self._network.heal(paths)
 
     # --- processes
 

@@ -179,8 +179,8 @@ class SimulatedGossip:
     def _discover(self) -> None:
         """Periodically joins the discovered nodes that are not members, as mDNS discovery does."""
         present = {member.name for member in self.swim.members() if member.is_present}
-        strangers = [name for name in self._world.candidates(self.name) if name not in present]
-        endpoints = [self._world.endpoint_of(name) for name in strangers]
+        absent = [name for name in self._world.candidates(self.name) if name not in present]
+        endpoints = [self._world.endpoint_of(name) for name in absent]
         self.swim.join(endpoints, now_ns=self._clock.monotonic_ns())
         self._settle()
         self._loop.call_later(self._rng.randint(DISCOVERY_NS // 2, DISCOVERY_NS) / SECOND_NS, self._discover)

@@ -74,7 +74,7 @@ class Network:
             if self._cuts[path] == 1:
                 self._tell(path, is_open=False)
 
-    def mend(self, paths: Iterable[Path]) -> None:
+    def heal(self, paths: Iterable[Path]) -> None:
         """Removes one block from each path."""
         for path in paths:
             self._cuts[path] -= 1

@@ -258,7 +258,7 @@ class SimulatedNode:
         self._voters = Voters(self.name, self.replica, wall_ms=clock.wall_ms)
         invitation = Invitation()
         invitation.by = world.inviters.get(self.name, "")
-        self._founder = Bootstrapper(
+        self._bootstrapper = Bootstrapper(
             self.engine,
             self.name,
             relink=self._relink,
@@ -287,14 +287,14 @@ class SimulatedNode:
             on_message=self._message,
             clock_ns=clock.monotonic_ns,
         )
-        self.links.greeter = self._founder
+        self.links.greeter = self._bootstrapper
         self.loop.create_task(self._listen())
 
     async def _listen(self) -> None:
         await self.links.start(self.name, LINK_PORT)
         self.gossip.start()
         self._members_changed()
-        self._founder.begin(self._peers)
+        self._bootstrapper.begin(self._peers)
         self.engine.wake()
         self._is_ready = True
         ready, self._ready = self._ready, []
@@ -361,7 +361,7 @@ class SimulatedNode:
     def _link_down(self, peer: str, reason: CloseReason) -> None:
         self._world.trace.note("link_down", self.name, peer, reason)
         self._world.reported(self.name, f"link_down.{reason}", peer)
-        self._founder.parted(peer)
+        self._bootstrapper.parted(peer)
         self.engine.peer_down(peer)
         if reason is CloseReason.UNEXPECTED_PEER:
             self.gossip.announce_anew()

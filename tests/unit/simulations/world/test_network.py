@@ -67,7 +67,7 @@ def test_partitioned_path_loses_one_direction_only_until_healed() -> None:
     bench.network.cut([("a", "b")])
     assert [] == bench.send(b"lost")
     assert bench.network.is_open("b", "a")
-    bench.network.mend([("a", "b")])
+    bench.network.heal([("a", "b")])
     assert [b"found"] == bench.send(b"found")
 
 
@@ -75,9 +75,9 @@ def test_path_under_two_cuts_opens_after_both() -> None:
     bench = Bench()
     bench.network.cut([("a", "b")])
     bench.network.cut([("a", "b")])
-    bench.network.mend([("a", "b")])
+    bench.network.heal([("a", "b")])
     assert not bench.network.is_open("a", "b")
-    bench.network.mend([("a", "b")])
+    bench.network.heal([("a", "b")])
     assert bench.network.is_open("a", "b")
 
 
@@ -88,7 +88,7 @@ def test_watchers_are_notified_of_each_change_once() -> None:
     for _ in range(2):
         bench.network.cut([("a", "b")])
     for _ in range(2):
-        bench.network.mend([("a", "b")])
+        bench.network.heal([("a", "b")])
     assert [(("a", "b"), False), (("a", "b"), True)] == heard
 
 

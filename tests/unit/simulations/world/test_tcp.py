@@ -84,8 +84,8 @@ class Bench:
     def cut(self) -> None:
         self.network.cut([("a", "b"), ("b", "a")])
 
-    def mend(self) -> None:
-        self.network.mend([("a", "b"), ("b", "a")])
+    def heal(self) -> None:
+        self.network.heal([("a", "b"), ("b", "a")])
 
 
 def numbered(count: int) -> list[str]:
@@ -112,7 +112,7 @@ def test_dial_is_refused_where_nobody_listens_and_waits_during_a_partition() -> 
     bench.dial()
     bench.run(2.5)
     assert ["ConnectionRefusedError"] == bench.outcome
-    bench.mend()
+    bench.heal()
     bench.run(1)
     assert ["ConnectionRefusedError", "connected"] == bench.outcome
 
@@ -125,7 +125,7 @@ def test_partition_delays_bytes_without_breaking_the_connection() -> None:
     bench.a.transport.write(b"001")
     bench.run(100)
     assert ["made", "000"] == bench.b.seen
-    bench.mend()
+    bench.heal()
     bench.a.transport.write(b"002")
     bench.run(5)
     assert ["made", *numbered(3)] == bench.b.seen
@@ -156,7 +156,7 @@ def test_death_during_a_partition_is_noticed_by_the_first_bytes_after_it() -> No
     bench.loops["b"].kill()
     bench.fabric.killed(bench.loops["b"])
     bench.run(100)
-    bench.mend()
+    bench.heal()
     bench.run(5)
     assert ["made"] == bench.a.seen
     bench.a.transport.write(b"anybody there")

@@ -26,11 +26,11 @@ def run() -> list[str]:
         for name in others:
             cluster.restart(name)
         mesh.advance(3)
-        cluster.network.mend(split)
+        cluster.network.heal(split)
         _cut_when_seated(mesh, first, others)
         mesh.advance(3)
         told = [take(mesh, first, None, "anna"), take(mesh, others[0], None, "bert")]
-        cluster.network.mend(around(first, cluster.names))
+        cluster.network.heal(around(first, cluster.names))
         mesh.advance(20)
         told += [take(mesh, name, "anna", "anna") for name in cluster.names]
         expected = [(True, "anna"), "timeout", *[(True, "anna")] * 3]

@@ -32,7 +32,7 @@ LEDGER: Final = "ledger-0"
 FAILING: Final = 0.01
 
 
-class FollowerWork(Workload):
+class ProjectionWork(Workload):
     """The projection workload of a run."""
 
     def __init__(self, plan: ActorPlan, mesh: Nodes) -> None:

@@ -76,8 +76,8 @@ PLANTED: Sequence[Planted] = (
     Planted(join_as_a_mesh_of_several, scenario="called_in_its_first_moment"),
     Planted(have_several_give_way_to_one, scenario="called_in_its_first_moment"),
     Planted(keep_the_ballots_of_a_node_alone, scenario="called_in_its_first_moment"),
-    Planted(count_at_once_after_giving_way, scenario="cut_off_while_it_joins"),
-    Planted(go_on_with_what_was_under_way, scenario="asked_while_it_gives_way"),
+    Planted(count_at_once_after_giving_way, scenario="partitioned_while_it_joins"),
+    Planted(go_on_with_what_was_under_way, scenario="called_while_it_yields"),
     Planted(found_a_mesh_at_once, scenario="started_together"),
     Planted(found_a_mesh_though_invited, scenario="invited_by_one_that_is_off"),
 )

@@ -41,7 +41,7 @@ def _lose(mesh: Run) -> list[str]:
     mesh.advance(15)
     _ask(mesh, work, next(name for name in cluster.names if name != owner), rings=False)
     mesh.advance(5)
-    cluster.network.mend(cut)
+    cluster.network.heal(cut)
     mesh.advance(30)
     kept = work.held(cluster.nodes[owner])
     calls, rung = kept[_LEDGER.name].state, kept[GONG].state

@@ -27,7 +27,7 @@ def run() -> list[str]:
         cluster.network.cut(split)
         cluster.restart(last)
         mesh.advance(5)
-        cluster.network.mend(split)
+        cluster.network.heal(split)
         mesh.advance(1)  # they find each other while the write waits for the disk
         disk = cluster.disk_of(last)
         shape, disk.shape = disk.shape, replace(disk.shape, sync_ns_min=2 * SECOND_NS, sync_ns_max=2 * SECOND_NS)

@@ -37,7 +37,7 @@ def _join(mesh: Run) -> list[str]:
     writer = cluster.nodes[first[0]]
     writer.replica.update(KEY, [Operation("add", ("milk",))], ticket=None, wall_ms=writer.wall_ms())
     early = {name: read(mesh, name) for name in (first[0], *new)}
-    cluster.network.mend(split)
+    cluster.network.heal(split)
     mesh.advance(20)
     late = {name: read(mesh, name) for name in cluster.names}
     return [
