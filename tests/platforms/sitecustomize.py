@@ -48,7 +48,7 @@ def package_of(frame):
 
 
 def is_ours(frame):
-    # Prometheus_client is included because it has no port of its own.
+    # `prometheus_client` is simulated too, because it has not been ported to the other platforms.
     return package_of(frame) in ("crdtmesh", "gossip", "__main__", "prometheus_client")
 
 

@@ -29,7 +29,7 @@ def output(*arguments: str) -> dict[str, Any]:
     return parsed
 
 
-def test_traffic_per_member_is_constant_and_at_most_2_2_messages() -> None:
+def test_traffic_per_member_is_low_and_independent_of_the_cluster_size() -> None:
     figures = report(ScaleOptions(sizes=(8, 32, 128), periods=10, trials=0))
     assert figures["messages_per_member_period"]["max"] <= 2.2
     assert figures["spread"] <= 0.05

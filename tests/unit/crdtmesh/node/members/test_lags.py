@@ -42,7 +42,7 @@ async def test_lag_counts_unapplied_events_from_when_this_node_had_them() -> Non
     mesh.there = None  # the peer is unreachable, so its last response still applies
     mesh.here = {A: 8, B: 3}
     assert Lag(3, 500) == await mesh.look()
-    mesh.there = {A: 8, B: 9}  # events that only the peer has do not reduce its lag
+    mesh.there = {A: 8, B: 9}  # the peer is ahead, which is no lag
     assert Lag(0, 0) == await mesh.look()
 
 
