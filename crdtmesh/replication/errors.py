@@ -37,7 +37,7 @@ class ReplicaIdLost(ReplicationError):
 
 
 class LimitExceeded(ReplicationError):
-    """A named limit would be exceeded; nothing was applied."""
+    """A limit on a size, count or ttl would be exceeded; the message says which. Nothing was applied."""
 
 
 class BatchInvalid(ReplicationError):
@@ -53,7 +53,7 @@ class TokenInvalid(ReplicationError):
 
 
 class SnapshotInUse(ReplicationError):
-    """An update bypassed the open snapshot of its key, or a second snapshot was opened.
+    """An update bypassed the snapshot that an actor's turn holds on its key, or a second snapshot was opened.
 
     This is a bug in the calling code. Nothing was applied.
     """

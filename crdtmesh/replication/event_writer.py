@@ -1,7 +1,8 @@
-"""Event writer: appends replication events to the log, queues them for peers, and closes commit groups.
+"""Event writer: appends replication events to the log, queues them for peers, and batches disk writes.
 
-Local events are buffered until the commit group is closed. They are then encoded as PUSH messages, and the same bytes
-are stored as log rows. `Replica` and the components that apply events call this module.
+Local events are buffered until their commit group (the records that share one fsync) is closed. They are then encoded
+as PUSH messages, and the same bytes are stored as log rows. `Replica` and the components that apply events call this
+module.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -36,10 +37,11 @@ class EventWriter:
         expiry: is notified when a peer changes an expiry time or an expired entry.
 
     Attributes:
-        relay: batches events for forwarding along the push tree, if the options enable that.
-        checkpoints: writes the state rows that replace old log rows.
-        formats: records the store format that changed entries need.
-        changes: the recent changes of all entries. Callers set its `at_ms` and `size_bytes` before applying an event.
+        relay: batches events for forwarding along a spanning tree of the nodes, if the options enable that.
+        checkpoints: writes the state of entries to disk, so that old log rows can be deleted.
+        formats: raises the disk format version if a changed entry needs a newer format.
+        changes: the in-memory change history of all entries. Callers set its `at_ms` and `size_bytes` before applying
+            an event.
     """
 
     def __init__(self, kernel: Kernel, expiry: Expiry) -> None:
@@ -52,16 +54,15 @@ class EventWriter:
         self._expiry: Final = expiry
         self._frames: Final = FrameEncoder()
         self._recent: Final[dict[str, RecentFrames]] = {}
-        # Local events that are applied but not yet encoded, by system and shard. Emptied when the open commit group is
-        # closed.
+        # Local events that are applied but not yet encoded, by system and shard. Emptied before the next disk write.
         self._unsent: dict[str, dict[int, list[Event]]] = {}
         self._durability: Final = Durability(options.durability_rules)
         self._postponed_bytes = 0
         # True if the next flush must also write the postponed records, which normally wait for a timer or a later
         # commit.
         self._is_settling = False
-        # Number and weight of the log rows in the open commit group. A checkpoint that starts while this group is
-        # closed must not delete these rows, so it needs to know how many there are.
+        # Number and weight (`counted_bytes`) of the log rows in the next disk write. A checkpoint that starts with that
+        # write must not delete these rows, so it needs to know how many there are.
         self._log_rows = self._log_bytes = 0
 
     # --- local events
@@ -111,7 +112,7 @@ class EventWriter:
     # --- the log
 
     def log(self, message: bytes, events: int = 0) -> None:
-        """Adds a message to the log in the open commit group. `events` is its event count, or 0 if unknown."""
+        """Appends a message to the log with the next disk write. `events` is its event count, or 0 if unknown."""
         self._kernel.barrier.record(LogRecord(message))
         self._logged(message, events)
 
@@ -187,15 +188,15 @@ class EventWriter:
             self._kernel.recheck_voter_lists()
 
     def recent(self, system: str) -> RecentFrames:
-        """Returns the recently seen PUSH messages of a system."""
+        """Returns a system's recent PUSH messages, which are kept to detect two processes with one replica id."""
         return self._recent.setdefault(system, RecentFrames())
 
     # --- flushing
 
     def flush(self) -> None:
-        """Closes the open commit group, so that it is written, if its write is due or a reply or message waits for it.
+        """Passes the buffered records to the disk as one commit, if they are due or a reply or message waits for them.
 
-        Also forwards the batch for the push tree, if the batch is due.
+        Also forwards the batched events to this node's neighbours in the spanning tree, if that is due.
         """
         kernel = self._kernel
         if not kernel.is_tainted:
@@ -247,7 +248,7 @@ class EventWriter:
             self._kernel.barrier.postpone(clock_record(bound_ms))
 
     def _log_and_send(self, system: str, message: bytes, sections: list[messages.ShardEvents]) -> None:
-        """Logs and sends a push."""
+        """Logs a PUSH message with local events, and queues it for the peers."""
         self.recent(system).remember(message, sections)
         barrier, events = self._kernel.barrier, sum([len(events) for _, events in sections])
         if barrier.is_open_awaited:

@@ -1,8 +1,8 @@
 """Exchanges events with peers: applies the events that they send, and sends the events that they lack.
 
-`anti_entropy` decides which messages to send, and `state.stability` decides how far the dot index may be trimmed. This
-module drives both, from timers (`on_maintenance`) and from incoming messages (`Receiver`). A peer that lacks events
-which were already trimmed from the index gets a shard transfer (`transfer`).
+`anti_entropy` decides which messages to send, and `state.stability` decides how far the dot index (from dots to
+entries) may be trimmed. This module drives both, from timers (`on_maintenance`) and from incoming messages
+(`Receiver`). A peer that lacks events which were already trimmed from the index gets a shard transfer (`transfer`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -40,7 +40,7 @@ class Exchange:
         offloaded_messages: decodes large messages in a worker thread.
 
     Attributes:
-        trimmer: trims old events from the dot indexes.
+        trimmer: trims old events from the shards' indexes from dots to entries.
         on_maintenance: the handler of each maintenance task.
     """
 
@@ -80,7 +80,7 @@ class Exchange:
         self._transfer.advance()
 
     def _trim(self) -> None:
-        """Trims the dot indexes: drops the events that all voters and linked peers have applied."""
+        """Drops the events that all voters and linked peers have applied from each shard's dot-to-entry index."""
         is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
@@ -147,7 +147,7 @@ class Exchange:
         apply_events(self._event_writer, fresh, size_bytes, ready=self._offloaded_messages.ready)
 
     def on_vectors(self, source: str, vectors: Vectors, system: System, _: wire.Frame) -> None:
-        """Handles a VECTORS message, which lists the peer's applied set for each shard that differs."""
+        """Handles a VECTORS message, which lists the events that the peer has applied in each shard that differs."""
         # must come first, so that `expand` caches nothing for a system that is refused
         self._systems.require_slot(system.name)
         expanded = self._repairer.expand(source, system.name, vectors)
@@ -192,10 +192,10 @@ class Exchange:
         self._transfer.advance()
 
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
-        """Compares the applied sets that a peer reported with the local ones, and sends the peer the events it lacks.
+        """Compares the events that a peer has applied in each shard with the local events, and sends those it lacks.
 
-        Uses a shard transfer if these events were trimmed from the index, and otherwise a repair. Ignores the shards
-        that `_is_skipped` names.
+        Uses a full shard transfer if these events are too old to be still indexed, and otherwise an incremental repair.
+        Ignores the shards that `_is_skipped` names.
         """
         outgoing = self._transfer.outgoing
         vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]

@@ -2,7 +2,7 @@
 
 Each component receives the kernel, and the other components that it calls, in its constructor. If an earlier component
 must call a later one, it goes through a dispatch table: for timers (`Replica`), messages (`Receiver`), tickets
-(`ticket_handlers`) and the work before a commit group is closed (`due`). The constructors therefore have no circular
+(`ticket_handlers`) and the work before each disk write (`due`). The constructors therefore have no circular
 dependencies.
 """
 
@@ -40,7 +40,7 @@ from crdtmesh.replication.task_kinds import BY_VOTER_LISTS, NEVER_NS, FlushStep,
 _MILLISECOND_NS: Final = 1_000_000
 
 Answer = Committed | CommitFailed | LevelTimeout | ReadAt
-"""The result of waiting for the disk or for a quorum. Each result carries the ticket of the caller that waited."""
+"""The result of waiting for the disk or for a quorum. Each result carries the waiting caller's handle (its ticket)."""
 
 
 class Kernel:
@@ -48,19 +48,20 @@ class Kernel:
 
     Args:
         systems: all data that the replica holds.
-        events: the queue of core events for the driver.
+        events: the output queue for the driver (the engine or the simulator, which does all I/O).
 
     Attributes:
         now_ns, wall_ms: the monotonic and wall-clock time that the driver last supplied.
         tick_ns: the time of the driver's last `tick`.
         timers: deadlines of waiting calls and postponed work.
         maintenance: deadlines of the maintenance tasks that keep replicas converged.
-        due: the components that have work to do before the open commit group is closed. Only these are flushed. A
+        due: the components that have work to do before the next disk write. Only these are flushed. A
             component adds itself, or the code that changes its inputs adds it.
-        ticket_handlers: callbacks for internal tickets, by ticket type. A callback receives the ticket, and None on
-            success or else the reason for the failure. Tickets of all other types belong to the driver.
+        ticket_handlers: callbacks for the tickets (handles for awaiting the disk or a quorum) of components, by ticket
+            type. A callback receives the ticket, and None on success or else the reason for the failure. Tickets of all
+            other types belong to the driver.
         barrier: holds back tickets and messages until the events that they could reveal are on disk.
-        group: the records of the most recently closed commit group, until the driver takes them.
+        group: the records that are ready to be written as one commit, until the driver takes them.
         outbox: messages for peers.
         read_only_reason: why the replica no longer applies events; None while it is writable.
         is_tainted: True if memory holds events that will never reach the disk. Reads then fail too.
@@ -107,14 +108,14 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether the driver has something to take: core events, payloads to send, or records to write."""
+        """Whether there is output for the I/O layer: events to report, payloads to send, or records to write."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
         return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
     # --- outputs for the driver
 
     def emit(self, event: Event) -> None:
-        """Queues a core event for the driver."""
+        """Queues an output event for the driver (the engine or the simulator)."""
         self.events.append(event)
 
     def alarm(self, kind: AlarmKind, detail: str) -> None:
@@ -176,7 +177,7 @@ class Kernel:
         return self.barrier.is_clear and not self.is_tainted
 
     def answer(self, answer: Answer) -> None:
-        """Delivers a result to the owner of its ticket, which is the driver or a component."""
+        """Delivers the result of a disk or quorum wait to the component that waited, or else as an output event."""
         handler = self.ticket_handlers.get(type(answer.ticket))
         if handler is None:
             self.events.append(answer)
@@ -227,7 +228,7 @@ class Kernel:
     # --- records for the disk
 
     def keep(self, record: Record) -> None:
-        """Adds a record to the open commit group."""
+        """Adds a record to the next disk write. Later replies and messages wait for that write."""
         self.barrier.record(record)
         self.due.add(FlushStep.EVENT_WRITER)
 
@@ -243,10 +244,10 @@ class Kernel:
             raise ReplicaIdLost("the replica id is used by another process; retry when this node has taken a new one")
 
     def persisted(self, seq: int) -> bool:
-        """Releases the tickets and messages that waited for the commit groups up to `seq`, which are now on disk.
+        """Releases the callers and messages that waited for the commits up to `seq`, which are now on disk.
 
         Returns:
-            True if the driver now has outputs to take. A group that held only peers' pushes usually releases none.
+            True if there is now output to take. A commit that held only peers' pushes usually releases none.
         """
         for group in self.barrier.persisted(seq):
             for peer, message in group.sends:
@@ -259,7 +260,7 @@ class Kernel:
         return self.has_news
 
     def persist_failed(self, reason: str) -> None:
-        """Handles a failed commit: fails all waiting tickets and makes the replica read-only."""
+        """Handles a failed commit: fails all waiting callers and makes the replica read-only."""
         if self.is_tainted:
             return
         self.is_tainted = True

@@ -34,7 +34,8 @@ from crdtmesh.replication.state.unknown_types import read_store, type_of, write_
 # Kind, number of shards, length of the system's name, and the name.
 HEADER_BYTES_MAX: Final = 3 + SYSTEM_BYTES_MAX
 
-# The sender chooses session numbers. 32 bits are enough to distinguish the sessions of one peer that can be in flight.
+# The sender of a repair or shard transfer numbers it as a session. 32 bits are enough to distinguish the sessions of
+# one peer that can be in flight.
 SESSION_MAX: Final = (1 << 32) - 1
 
 # To save bytes, an event with one key and one dot is encoded with one of these codes in place of its key count and dot
@@ -129,13 +130,14 @@ class Repair(NamedTuple):
     Attributes:
         chunk: position in the session, from 0.
         clock: the sender's hybrid clock.
-        base: dots that both sides know: the receiver announced them as applied, and they are in the sender's known set.
-            Dots that are live in `entries` are excluded. `base` is added to every entry's context, so the receiver
-            rejects the repair unless it has applied all of these dots.
+        base: dots that both sides know: the receiver announced them as applied, and they are in the sender's causal
+            context. Dots that are live in `entries` are excluded. `base` is added to every entry's context, so the
+            receiver rejects the repair unless it has applied all of these dots.
         entries: states to join, without the events that the receiver has applied.
         spans: first and last dot of each multi-key event among the entries.
-        applied: the sender's applied set, included to request a repair in the other direction. It is set only in the
-            last chunk of a session, and only if the receiver has events that the sender lacks.
+        applied: the dots of all events that the sender has applied, included to request a repair in the other
+            direction. It is set only in the last chunk of a session, and only if the receiver has events that the
+            sender lacks.
         wants_ack: whether the sender waits for an ACK of this chunk before it sends more.
     """
 
@@ -151,7 +153,7 @@ class Repair(NamedTuple):
 
 
 class Ack(NamedTuple):
-    """Acknowledges a chunk and all chunks before it."""
+    """Acknowledges a chunk of a repair or shard transfer, and all earlier chunks of the same session."""
 
     session: int
     chunk: int
@@ -387,7 +389,7 @@ def write_repair(writer: Writer, repair: Repair) -> None:
 
 
 def write_entries(writer: Writer, names: NameWriter, entries: Sequence[EntryState]) -> None:
-    """Writes states of entries."""
+    """Writes a list of entries, each with its name, causal contexts and CRDT state."""
     writer.integer(len(entries))
     for name, data_type, store, context, unapplied in entries:
         names.write(name)
@@ -415,7 +417,7 @@ def read_repair(reader: Reader) -> Repair:
 
 
 def read_entries(reader: Reader, names: NameReader) -> tuple[EntryState, ...]:
-    """Reads states of entries."""
+    """Reads the list of entries that `write_entries` wrote."""
     return tuple(_read_entry(reader, names) for _ in range(reader.count()))
 
 

@@ -1,4 +1,4 @@
-"""Offloading: how the cores run expensive work in a worker thread.
+"""Offloading: how the I/O-free state machines (cores) run expensive work in a worker thread.
 
 Creating, encoding, decoding or joining 100,000 elements takes up to a second, during which a node could not respond.
 Such work is therefore split into three steps:
@@ -20,7 +20,7 @@ from mypy_extensions import mypyc_attr
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class OffloadedWork:
-    """Expensive work. It is also the core event that asks the driver to run the work in a thread."""
+    """CPU-heavy work. The replica emits this object as an event, which asks its driver to run it in a thread."""
 
     __slots__ = ()
 

@@ -1,7 +1,7 @@
 """Offloaded joins: large deltas are joined with copies of their entries in a worker thread.
 
 This is the second step in handling a large message, after decoding it. If the entries are unchanged when the message is
-applied, the results replace their stores. Otherwise the deltas are joined again.
+applied, the results replace their CRDT states. Otherwise the deltas are joined again.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ from crdtmesh.replication.state.systems import System
 
 
 class _Part(NamedTuple):
-    """A delta, with a copy of its entry's store and the version of that copy (None if the entry had no state)."""
+    """A delta, with a copy of its entry's CRDT state and the version of that copy (None if the entry was empty)."""
 
     delta: KeyDelta
     store: Any
@@ -26,7 +26,7 @@ class _Part(NamedTuple):
 
 
 class OffloadedJoin:
-    """Joins deltas of one shard, each of which belongs to a different entry.
+    """Joins deltas with copies of their entries, for use in a worker thread. There is one delta per entry.
 
     Attributes:
         ready: the joined stores by entry name; empty until `work` has run.
@@ -42,7 +42,7 @@ class OffloadedJoin:
 
     @classmethod
     def of(cls, message: wire.Push | wire.Repair, system: System) -> Self | None:
-        """Prepares the join of a message's deltas, or returns None if the message should be applied on the loop.
+        """Prepares a message's deltas for a join in a thread. Returns None if they must be joined on the event loop.
 
         A message stays on the loop if it is already applied, covers several shards, or changes an entry more than once.
         It also stays there if it changes a Yjs document, because the Yjs library is bound to one thread.

@@ -26,8 +26,8 @@ from crdtmesh.replication.state.shard import NOTHING_READY, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems, shard_number
 from crdtmesh.replication.transfer import messages as shard_wire
 
-# Limit on the bytes that wait to be decoded. Above it, a message is decoded on the loop, which slows its sender down. A
-# joining node may receive the same large entries from several peers.
+# Limit on the bytes that wait to be decoded. Above it, a message is decoded on the event loop, which slows its sender
+# down. A joining node may receive the same large entries from several peers.
 _WAITING_BYTES_MAX: Final = 2 * MESSAGE_BYTES_MAX
 
 # Limit on the number of large messages that wait to be applied. Each new message is compared with all waiting ones, so
@@ -39,7 +39,7 @@ _WAITING_MAX: Final = 1_024
 # milliseconds. The push itself may be small: a few bytes can remove all elements of a large entry.
 _DOTS_MAX: Final = 1_024
 
-# Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the loop.
+# Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the event loop.
 _JOINS_MAX: Final = 4
 
 # Limit on the later pushes (usually at most 32 KiB each) that are held back until one large message is applied. Further
@@ -61,16 +61,17 @@ class OffloadedMessage(OffloadedWork):
 
     Args:
         source: the peer that sent the message.
-        system: the system that the message concerns; possibly a new system that is not registered yet (a draft).
-        on_step_done: called with this object after each step.
+        system: the system that the message concerns; possibly a new system that is not registered yet.
+        on_step_done: called with this object after decoding, and after joining.
         push: the decoded message, if it is already decoded.
 
     Attributes:
         result: the decoded message; None until it is decoded.
         error: the reason why decoding failed.
-        contexts: for a shard chunk, the contexts of its rows.
+        contexts: for a chunk of a shard transfer, the live dots of each encoded entry in it.
         held_back: later pushes or chunks that wait for this message.
-        join: the join with its entries; None before decoding, and if the message is joined on the loop.
+        join: the join of its deltas with the local entries; None before decoding, and if the message is joined on the
+            event loop.
         is_waiting: whether the message is decoded and waits for an earlier message of its shard.
         key: the key of the first entry. Most large messages have only one entry.
     """
@@ -120,7 +121,7 @@ class OffloadedMessage(OffloadedWork):
         self.check_ids()
 
     def check_ids(self) -> None:
-        """Sets `is_known` to whether the system's table has all replica ids of the message.
+        """Sets `is_known` to whether the system's table of replica ids has all ids that the message uses.
 
         If not, the message is first decoded against a scratch table, and then again; see `is_decoded`.
         """
@@ -204,7 +205,7 @@ class OffloadedMessages:
 
     Attributes:
         resumed: the offloaded message that is being applied right now, if any.
-        apply: called with a message after each of its steps; see `finish_step`.
+        apply: called with a message after the thread has decoded it, and after it has joined it; see `finish_step`.
     """
 
     def __init__(self, systems: Systems, emit: Callable[[OffloadedWork], None], options: ReplicationOptions) -> None:
@@ -309,7 +310,7 @@ class OffloadedMessages:
 
     @property
     def contexts(self) -> tuple[CausalContext, ...]:
-        """The row contexts of the shard chunk that is being applied, if a thread has decoded them."""
+        """The live dots of each encoded entry in the shard transfer chunk being applied, if a thread decoded them."""
         return () if self.resumed is None else self.resumed.contexts
 
     def is_reading(self, shard: Shard | None) -> bool:
@@ -343,7 +344,7 @@ def _is_heavy(push: wire.Push) -> bool:
 
 
 def _first_text(body: bytes) -> str:
-    """Returns the first string in a body, which is a key; empty if none is found."""
+    """Returns the first string in a message body, which is the key of its first entry; empty if none is found."""
     unpacker = msgpack.Unpacker(raw=False, max_array_len=0, max_map_len=0)
     unpacker.feed(body[HEADER_SIZES.get(body[0], 1) : _HEAD_BYTES])
     try:

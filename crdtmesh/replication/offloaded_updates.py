@@ -1,7 +1,8 @@
 """Large updates: computed on copies of their entries in a worker thread, then applied in one step.
 
-1. On the loop, `OffloadedUpdate` captures the entries, their companion entries, the next dot and the time.
-2. In a thread, `work` computes the event, its PUSH message and the new rows of the entries.
+1. On the loop, `OffloadedUpdate` captures the entries, their hidden companion entries (such as expiry times), the next
+   dot and the time.
+2. In a thread, `work` computes the event, its PUSH message and the entries' new rows for the disk.
 3. The update is then applied like any other, with the `OffloadedUpdate` attached. If the entries and the next dot are
    unchanged, the precomputed event is used. Otherwise the operations are executed from scratch.
 
@@ -31,7 +32,7 @@ from crdtmesh.replication.state.shard import Change, Ready, Shard
 from crdtmesh.replication.update import Update
 
 OFFLOAD_OPERATIONS_MIN: Final = 64
-"""An update with more operations than this takes more than a few milliseconds, so it is offloaded."""
+"""An update with more operations than this takes more than a few milliseconds, so it runs in a worker thread."""
 
 
 class _Part(NamedTuple):
@@ -48,7 +49,7 @@ class OffloadedUpdate(OffloadedWork):
 
     Args:
         update: the update to compute.
-        parts: the entries, including companion entries, with their operations.
+        parts: the entries, including hidden entries for expiry, operation ids and outbox calls, with their operations.
         size_bytes: estimate of the bytes that the operations add.
 
     Attributes:
@@ -80,7 +81,7 @@ class OffloadedUpdate(OffloadedWork):
         self._done: list[tuple[Entry, Ready, bytes]] = []
 
     def work(self) -> None:
-        """Computes the event, its PUSH message and the rows of the entries."""
+        """Computes the event, its PUSH message for the peers, and the entries' rows for the disk."""
         table = self.shard.table
         before = self._first - 1
         mutation = LocalMutation(
@@ -152,7 +153,7 @@ class OffloadedUpdate(OffloadedWork):
 
     @property
     def entries(self) -> list[Entry]:
-        """The entries that the update names, in order, without their companion entries."""
+        """The entries that the update names, in order, without hidden entries such as expiry times."""
         return [part.entry for part in self._parts[: 1 + len(self._update.others)]]
 
     def join(self) -> list[Change]:

@@ -26,8 +26,8 @@ SYSTEMS_MAX: Final = 256
 SYSTEMS_KNOWN_MAX: Final = 4096
 """Limit on the number of systems, including empty systems."""
 
-# With more shards, repair, audit and transfer work on smaller units, but peers must exchange one more applied set for
-# each shard. With 16 shards, a million keys are 62,500 per shard. The shard count is encoded in one byte.
+# With more shards, repair, audit and transfer work on smaller units, but peers must exchange one more version vector
+# for each shard. With 16 shards, a million keys are 62,500 per shard. The shard count is encoded in one byte.
 SHARDS_DEFAULT: Final = 16
 SHARDS_MAX: Final = 256
 
@@ -78,8 +78,8 @@ OFFLOAD_BYTES_MIN: Final = PUSH_FRAME_BYTES + 8 * 1024
 PAYLOAD_BYTES_MAX: Final = 256 * 1024
 
 # Limit on one repair message. All entries that one event changed must travel in the same message. The limit fits one
-# entry of ENTRY_BYTES_MAX with its causal context and an applied set; a larger message would delay all other traffic.
-# Entries that do not fit are sent by a shard transfer instead, which applies all its chunks atomically.
+# entry of ENTRY_BYTES_MAX with its causal context and the sender's version vector; a larger message would delay all
+# other traffic. Entries that do not fit are sent by a shard transfer instead, which applies all its chunks atomically.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
 # Limit on one message; above PAYLOAD_BYTES_MAX it is sent in fragments. Merging can grow an entry past its own limit,
@@ -91,7 +91,7 @@ MESSAGE_BYTES_MAX: Final = 96 * 1024 * 1024
 # cheaper (`push_interval_ns`).
 PEERS_MAX: Final = 256
 
-# Limit on the bytes of pushes that are queued for one peer until the driver takes them.
+# Limit on the bytes of pushes that are queued for one peer until they are passed to its link.
 OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 
 # An incoming shard transfer buffers (stages) its chunks until it is complete. These limit the size of the chunks, and
@@ -120,7 +120,7 @@ TTL_MS_MAX: Final = 10 * 366 * 86_400_000
 RECENT_FRAMES_MAX: Final = 1024
 RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 
-# Memory for the recent changes that `Replica.changes` returns: about 10,000 small changes over all entries.
+# Memory for the change history that `Replica.changes` returns: about 10,000 small changes over all entries.
 CHANGES_BYTES_MAX: Final = 8 * 1024 * 1024
 
 DIGEST_BYTES: Final = 16
@@ -155,14 +155,14 @@ class ReplicationOptions:
             in 1 to 2 s. A larger size slows restarts; a smaller size rewrites hot entries more often.
         checkpoint_log_rows: number of log rows that starts a checkpoint.
         checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
-            small entry). Entries that are still encoded rows do not count.
+            small entry). Entries that are already encoded do not count.
         checkpoint_slice_bytes: encoded bytes that a checkpoint writes per flush.
-        index_runs_max: limit on the dot ranges in one shard's index, at 20 bytes each. Above it, the index is trimmed
-            even if a peer still lacks the events. Such a peer then needs a shard transfer.
+        index_runs_max: limit on the dot ranges in one shard's index from dots to entries, at 20 bytes each. Above it,
+            the index is trimmed even if a peer still lacks the events. Such a peer then needs a shard transfer.
         index_age_ns: events older than this are also trimmed even if a peer still lacks them.
         trim_interval_ns: how often the events that all members have applied are trimmed from the index.
         trim_runs_min: an index with fewer dot ranges than this is not trimmed.
-        audit_interval_ns: how often the entries of one shard are compared with a peer that has the same applied set.
+        audit_interval_ns: how often the entries of one shard are compared with a peer that has applied the same events.
         drift_max_ms: a remote stamp further ahead than this does not advance the local clock.
         expected_nodes: planned size of the cluster, or 0 if unknown. A quorum is at least a majority of this size, so
             that two new nodes that have not met yet cannot each be a majority of one.

@@ -36,7 +36,7 @@ class SendTo(NamedTuple):
 
 
 class Persist(NamedTuple):
-    """A commit group for the store. The driver responds with `persisted(seq)` or `persist_failed(seq, reason)`."""
+    """Records to write in one commit. The driver responds with `persisted(seq)` or `persist_failed(seq, reason)`."""
 
     seq: int
     records: list[Record]
@@ -49,13 +49,13 @@ Outgoing = SendTo | Persist
 
 
 class Committed(NamedTuple):
-    """The ticket's operation succeeded: all state that it wrote or saw is on disk, so the reply may be sent."""
+    """The operation that `ticket` identifies succeeded: all that it wrote or saw is on disk, so it may be answered."""
 
     ticket: Hashable
 
 
 class CommitFailed(NamedTuple):
-    """The commit that this ticket waited for has failed. The outcome of its operation is unknown."""
+    """The operation that `ticket` identifies waited for a disk write that failed. Its outcome is unknown."""
 
     ticket: Hashable
     reason: str
@@ -83,7 +83,7 @@ class ReadAt(NamedTuple):
     Attributes:
         found: whether the entry has any state.
         view: a copy of the entry, as an `EntryView`; None if it has no state.
-        version: the version of the copy, which is valid only in this run; 0 if the entry has no state.
+        version: the version of the copy, which is valid only until this process restarts; 0 if the entry has no state.
         ballot: the ballot that a majority promised; None if no ballot was needed. If it is set, `view` is None.
         key: the key of the entry that was read; None if this is the result of another request.
     """
@@ -97,7 +97,7 @@ class ReadAt(NamedTuple):
 
 
 TicketEvent: TypeAlias = Committed | CommitFailed | LevelTimeout | ReadAt
-"""The outcome of a ticket."""
+"""The outcome of an operation that waited for the disk or a quorum. Its `ticket` identifies the operation."""
 
 
 Intervals = tuple[tuple[int, int], ...]
@@ -107,13 +107,13 @@ class Writer(NamedTuple):
     """What this replica knows about the dots of one replica id, as part of an `Explanation`.
 
     Attributes:
-        replica_id: 16 bytes that identify one run of one node.
+        replica_id: 16 bytes that identify one node from its start until it stops.
         live: its dots that are live in the entry, as intervals. Only the first intervals are listed.
         live_count: the total number of its live dots in the entry.
         last: the number of its last event that is known to have touched the entry, including removals; 0 if none.
-        applied: its dots in the shard's applied set, truncated like `live`.
-        known: its dots in the shard's known set, truncated like `live`.
-        low: its trim point. The index no longer maps dots up to this number to entries.
+        applied: its dots whose events the shard has applied, truncated like `live`.
+        known: its dots in the shard's causal context, truncated like `live`.
+        low: the shard no longer records which entries its dots up to this number belong to.
     """
 
     replica_id: bytes
@@ -130,11 +130,11 @@ class Explanation(NamedTuple):
 
     Attributes:
         found: whether the entry has state.
-        version: increases with every change in this run; 0 if there is no entry.
+        version: increases with every change since this process started; 0 if there is no entry.
         size_bytes: size of the canonically encoded store.
         fingerprint: hash of the canonically encoded store; equal on nodes that hold the same state.
         writers: the replica ids of the shard. Those that wrote the entry come first, ordered by their highest dot.
-        own_replica_id: the replica id of the node's current run.
+        own_replica_id: the replica id under which the node currently writes.
     """
 
     key: EntryKey
@@ -161,7 +161,7 @@ class Changed(NamedTuple):
     Attributes:
         touched: canonical bytes of the elements that changed, or WHOLE.
         local: True if an update on this replica caused the change.
-        version: increases with every change of the entry in this run.
+        version: increases with every change of the entry since this process started.
         is_expired: True if the change is that the entry expired and is now hidden from readers.
     """
 
@@ -210,7 +210,7 @@ AlarmKind = Literal[
     "clock_drift",  # a peer's stamp is further ahead than drift_max_ms
     "entry_large",  # an entry passed the soft size limit
     "entry_refused",  # an entry is too large for any message, so a shard transfer failed
-    "audit_mismatch",  # two replicas with the same applied set hold different entries; lost parts are restored
+    "audit_mismatch",  # replicas applied the same events but hold different entries; lost parts are restored
     "entry_restored",  # part of an entry was missing although no event removed it, and was restored from a peer
 ]
 

@@ -160,7 +160,7 @@ class Receiver:
             take(source, self._read(frame, form, system), system, frame)
 
     def _read(self, frame: Frame, form: Form, system: System) -> Any:
-        """Decodes a body and checks its shard numbers. If a number is out of range, no new replica id is kept."""
+        """Decodes a message body and checks its shard numbers. An invalid body registers no new replica id."""
 
         def read_named(reader: Reader) -> Any:
             return self._checked(form.read(reader), form)

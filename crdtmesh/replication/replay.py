@@ -94,7 +94,7 @@ def apply_repair(
     *,
     ready: Mapping[EntryName, Ready] = NOTHING_READY,
 ) -> tuple[list[Change], bool]:
-    """Joins the entries of a repair. Returns the changes, and whether the applied set grew."""
+    """Joins the entries of a repair. Returns the changes, and whether the repair contained any new event."""
     for first, last in repair.spans:
         if (first, last) not in shard.spans.within(first, last):
             shard.spans.add(first, last)

@@ -81,8 +81,9 @@ class Replica:
 
     Attributes:
         bootstrap: bootstraps a mesh with this node as its first voter, or lets the node join another mesh.
-        lease: says whether this node may start durable work, and has the voters' median clock.
-        recent: the recent changes of all entries; see `changes`.
+        lease: says whether this node's state is current enough to run durable calls and jobs, and provides the median
+            of the voters' clocks.
+        recent: the in-memory change history of all entries; see `changes`.
     """
 
     def __init__(
@@ -158,7 +159,7 @@ class Replica:
 
         Raises:
             CorruptRecord: a record is not valid for this version. The replica must not be used.
-            ValueError: this run's replica id was used before.
+            ValueError: the replica id was already used before this start.
         """
         self._tokens.disk_id = disk_id
         self.recent.is_on = False
@@ -179,12 +180,12 @@ class Replica:
         self._removal.tick(self._kernel.wall_ms)
 
     def persisted(self, seq: int, *, now_ns: int) -> bool:
-        """Records that the commit groups up to `seq` are on disk. Returns True if there is output to take."""
+        """Records that the `Persist` requests up to `seq` are on disk. Returns True if there is output to take."""
         self._kernel.now_ns = now_ns
         return self._kernel.persisted(seq) or self._event_writer.checkpoints.is_running
 
     def persist_failed(self, seq: int, reason: str) -> None:
-        """Records that commit group `seq` and all later groups are lost. The replica becomes read-only."""
+        """Records that the `Persist` request `seq` and all later requests are lost. The replica becomes read-only."""
         self._event_writer.drop_unsent()
         self._kernel.persist_failed(reason)
 
@@ -219,7 +220,7 @@ class Replica:
         self._quorum.peer_down(peer)
 
     def refused(self, peer: str, *, now_ns: int) -> None:
-        """Records that a full link dropped a `SendTo`, so that anti-entropy repairs the peer soon."""
+        """Records that a full link dropped a payload, so that anti-entropy repairs the peer soon."""
         self._kernel.outbox.refused(peer)
 
     def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
@@ -248,7 +249,8 @@ class Replica:
         """Applies an update as one atomic event, and replicates it to all peers.
 
         Args:
-            update: the update. If an entry has an open snapshot, that snapshot must be the update's `view`.
+            update: the update. If an actor's turn holds a snapshot of an entry, that snapshot must be the update's
+                `view`.
             ticket: returned in the `Committed` that acknowledges the update; None if no acknowledgement is needed.
             wall_ms: wall clock, milliseconds since 1970.
 
@@ -272,7 +274,7 @@ class Replica:
     def require_format(self, version: int) -> None:
         """Raises the format version of the store on disk, so that older releases refuse to open it.
 
-        The change is part of the open commit group. Call this when writing new kinds of data that `log.formats` does
+        The change is part of the next disk write. Call this when writing new kinds of data that `log.formats` does
         not detect by itself.
         """
         self._event_writer.formats.require(version)
@@ -291,7 +293,7 @@ class Replica:
     def snapshot(self, key: EntryKey, *, is_linearizable: bool = False) -> Snapshot:
         """Opens a stable view of an entry for an actor's turn. A missing entry is created empty, without an event.
 
-        An expired entry is removed first. An expired linearizable register stays until it is overwritten.
+        An expired entry is removed first. With `is_linearizable`, it stays until it is overwritten instead.
 
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
@@ -317,11 +319,11 @@ class Replica:
         return captured.found
 
     def capture(self, key: EntryKey) -> EntryCapture:
-        """Captures a copy of an entry, from which a worker thread can compute the explanation."""
+        """Copies an entry, so that a worker thread can compute its diagnostic description (see `explain`)."""
         return EntryCapture(self._systems, key)
 
     def explain_at(self, peer: str, key: EntryKey, *, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
-        """Asks a peer to explain its copy of an entry. One `PeerExplained` follows, even if the peer does not respond.
+        """Asks a peer for diagnostics on its copy of an entry. One `PeerExplained` follows, even without a response.
 
         Raises:
             LimitExceeded: the key is invalid. No event follows.
@@ -497,7 +499,7 @@ class Replica:
         return sorted(self._quorum.voters.of(system))
 
     def voter_list(self) -> VoterList:
-        """Returns the voter list of the system `_mesh`."""
+        """Returns the voter list of `_mesh`, the internal system that holds the mesh's own state."""
         return self._quorum.voter_list()
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
@@ -574,7 +576,7 @@ class Replica:
     def written(self, key: EntryKey) -> EntryView | None:
         """Like `read`, but also returns an expired entry that is not removed yet.
 
-        A write under a ballot needs the expired value, because it records which earlier writes it follows.
+        A write under a ballot needs the expired value, because the new value must record which writes it follows.
         """
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
@@ -594,21 +596,26 @@ class Replica:
         return self._updates.ids_until_ms(wall_ms)
 
     def changes(self, key: EntryKey, count: int) -> list[EntryChange]:
-        """Returns up to `count` of an entry's latest changes in this run, oldest first. Each costs O(entry)."""
+        """Returns up to `count` of an entry's latest changes since this process started, oldest first.
+
+        Complexity: O(entry size) per change.
+        """
         entry = self._systems.entry(key)
         return self.recent.of(key, -1 if entry is None else entry.version, count)
 
     def entries(self, system: str, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[EntryView]:
         """Yields the entries whose keys start with `prefix`, ordered by key and type.
 
-        Skips empty, expired and companion entries. The listing starts after the key and type given in `after`.
+        Skips empty and expired entries, and hidden entries such as expiry times. The listing starts after the key and
+        type given in `after`.
         """
         return self._systems.entries(system, prefix, after)
 
     def keys(self, system: str, prefix: str = "", type_name: str = "") -> Iterator[EntryKey]:
         """Yields the keys that start with `prefix`. Decodes no entries.
 
-        Skips empty and companion entries, but includes expired entries that are not removed yet.
+        Skips empty entries and internal entries such as expiry times, but includes expired entries that are not removed
+        yet.
         """
         return self._systems.keys(system, prefix, type_name)
 
@@ -632,7 +639,7 @@ class Replica:
         return self.marked(BLOCK_TYPE, CALLS_MARK)
 
     def marked(self, type_name: str, mark: str) -> Iterator[EntryKey]:
-        """Yields the keys of one type that contain `mark`. Decodes no entries. Complexity: O(keys)."""
+        """Yields the keys of one type that contain the substring `mark`. Decodes no entries. Complexity: O(keys)."""
         for shard in self._systems:
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
@@ -720,7 +727,7 @@ class Replica:
         self._event_writer.settle()
 
     def take_outgoing(self) -> list[Outgoing]:
-        """Flushes the components. Returns at most one `Persist`, followed by the payloads that may be sent now."""
+        """Returns the pending I/O: at most one disk write (`Persist`), then the payloads that may be sent now."""
         kernel = self._kernel
         if kernel.due:
             for part, flush in self._on_flush.items():
@@ -736,7 +743,7 @@ class Replica:
         return [group, *payloads]
 
     def take_events(self) -> list[OutputEvent]:
-        """Returns the core events since the last call, in order."""
+        """Returns the output events (results, changes, alarms and work for threads) since the last call, in order."""
         if not self._kernel.events:  # the common case, because the engine calls this three times per iteration
             return []
         events = self._kernel.events.copy()

@@ -1,6 +1,6 @@
 """The kinds of work that a replica schedules: flush steps, timers and maintenance tasks.
 
-A `FlushStep` runs before a commit group is closed. A `Timer` is a deadline, such as a call's timeout or a delayed
+A `FlushStep` runs before the next disk write. A `Timer` is a deadline, such as a call's timeout or a delayed
 write. A `MaintenanceTask` keeps replicas converged, and runs only while the disk is writable. A node without peers is
 not woken for maintenance tasks; it runs those that are due when it is awake anyway.
 """
@@ -15,7 +15,7 @@ __all__ = ["BY_VOTER_LISTS", "NEVER_NS", "FlushStep", "MaintenanceTask", "Timer"
 
 
 class FlushStep(enum.IntEnum):
-    """The components that may have work before the open commit group is closed, in the order in which they run."""
+    """The components that may have work to do before the next disk write, in the order in which they run."""
 
     RECOVERY = enum.auto()
     HANDOVER = enum.auto()
@@ -24,7 +24,7 @@ class FlushStep(enum.IntEnum):
     LEASE = enum.auto()
     TOKENS = enum.auto()
     EVENT_WRITER = enum.auto()
-    """The event writer runs last, because it closes the commit group."""
+    """The event writer runs last, because it passes the records of all steps to the disk."""
 
 
 BY_VOTER_LISTS: Final = (
@@ -44,13 +44,13 @@ class Timer(enum.IntEnum):
     TOKEN = enum.auto()
     EXPLANATION = enum.auto()
     WRITE = enum.auto()
-    """Writes postponed records."""
+    """Writes the records whose disk write was postponed because no reply waits for them."""
     FORWARD = enum.auto()
-    """Forwards batched events to the tree neighbours."""
+    """Forwards batched events to this node's neighbours in the spanning tree (`push.tree`)."""
     PUSH = enum.auto()
     """Sends pushes that were delayed for batching."""
     LEASE = enum.auto()
-    """Renews the lease, or lets it expire."""
+    """Renews the lease under which this node runs durable calls and jobs (`quorum.lease`), or lets it expire."""
     AGE = enum.auto()
     """Fires whenever this node's time as the only voter doubles, to record the mesh's age (`quorum.bootstrap`)."""
 
@@ -68,4 +68,4 @@ class MaintenanceTask(enum.IntEnum):
     TRIM = enum.auto()
     AUDIT = enum.auto()
     STEP = enum.auto()
-    """Runs the next slice of work that is too slow for one loop iteration."""
+    """Continues hashing a shard for an audit or a shard transfer, which is too slow for one event loop iteration."""

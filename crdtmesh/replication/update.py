@@ -34,8 +34,8 @@ class Update:
         view: the open snapshot of the turn that made the update. The operations are computed against it.
         is_linearizable: True for a linearizable register. Each write replaces both value and expiry, even if the entry
             has expired.
-        inside: the entries whose new value embeds its own expiry time.
-        companions: companion entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
+        inside: the entries whose expiry time is embedded in their new value, instead of being given by `ttl_ms`.
+        companions: hidden entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
         answer: the reply to store with the operation id.
         is_batch: True if the update changes several entries. Also True if it has a ttl or an operation id, except for
             turns and linearizable writes, which check for duplicates themselves.
@@ -109,7 +109,7 @@ class Update:
         return not self.operations and not self.is_batch
 
     def with_companions(self, companions: Sequence[Part]) -> "Update":
-        """Returns a copy with different companion entries, and without the options that only concern the reply."""
+        """Returns a copy with different `companions`, and without `level`, `timeout_ms` and `wants_value`."""
         return Update(
             self.key,
             self.operations,

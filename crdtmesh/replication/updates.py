@@ -1,4 +1,4 @@
-"""Local updates: validates each update, adds its companion entries, and applies it as one event.
+"""Local updates: validates each update, adds its hidden companion entries, and applies it as one event.
 
 The companion entries that this module adds hold operation ids (`operation_ids`) and expiry times (`expiry`). `Replica`
 calls this module.
@@ -77,11 +77,11 @@ class Updates:
         self._expiry: Final = expiry
         # Whether the current update created its system.
         self._is_system_new = False
-        # Entries that the current update has grown past the soft limit. They are reported once it is applied.
+        # Entries that the current update has grown past the soft size limit. Each causes an alarm once it is applied.
         self._outgrown: list[Entry] = []
         self._untouched: list[Entry] = []
         self._untouched_max = UNTOUCHED_MAX
-        # Returns the companion entries that must be removed together with an expired entry.
+        # Returns the keys of the hidden entries that must be removed together with an expired entry.
         self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
         # Converts a reading of the local wall clock to the median of the voters' clocks.
         self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
@@ -121,7 +121,8 @@ class Updates:
                 return self._apply_all(update, ticket=ticket, wall_ms=wall_ms)
             self._begin(wall_ms)
             return self._apply_expiring(update, shard, entry, ttl_ms, ticket)
-        # Fast path for the common case of one entry without companion entries. It saves a third of the time.
+        # Fast path for the common case of one entry without a ttl, operation id or outbox call. It saves a third of the
+        # time.
         event_writer = self._event_writer
         self._begin(wall_ms)
         self._is_system_new = shard is None and key.system not in self._systems
@@ -167,7 +168,7 @@ class Updates:
         return UpdateResult(run, _touched(changes, entry), entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Applies an update with too many companion entries for one event. The rest go into further events."""
+        """Applies an update whose `companions` (such as outbox calls) do not fit in one event, as several events."""
         _require_size(update)
         companions, most = update.companions, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.with_companions(companions[:most]), ticket=None, wall_ms=wall_ms)
@@ -207,7 +208,7 @@ class Updates:
         self._outgrown.clear()
 
     def should_offload(self, parts: Iterable[Part]) -> bool:
-        """Returns True if an update should be offloaded, because it is large or does heavy work on a large entry."""
+        """Returns True if an update should run in a thread, because it is large or does heavy work on a large entry."""
         options = self._kernel.options
         if not options.offload_bytes_min:
             return False
@@ -278,7 +279,7 @@ class Updates:
         return UpdateResult(run, _touched(changes, entry), entry, others)
 
     def snapshot(self, key: EntryKey, *, is_linearizable: bool) -> Snapshot:
-        """Opens the snapshot for a turn; see `Replica.snapshot`."""
+        """Opens a stable view of an entry for an actor's turn; see `Replica.snapshot`."""
         entry = self._systems.entry(key)
         if entry is not None and entry.is_hidden and not is_linearizable:
             self.remove_expired(key)
@@ -290,8 +291,9 @@ class Updates:
         """Validates an update, and removes its entries if they have expired.
 
         Returns:
-            None if the update is a duplicate. Otherwise a tuple of: the shard; the parts, including companion entries;
-            each part's existing entry or None; and a (key, ttl) pair for each ttl to set.
+            None if the update is a duplicate. Otherwise a tuple of: the shard; the (key, operations) parts, including
+            those for operation ids and outbox calls; each part's existing entry or None; and a (key, ttl) pair for each
+            ttl to set.
         """
         operation_id, updates = update.operation_id, update.parts
         self._begin(wall_ms)
@@ -343,7 +345,11 @@ class Updates:
         return [*parts, *((expiry_entry, [write]) for expiry_entry, write in expiry_writes)]
 
     def remove_expired(self, key: EntryKey) -> bool:
-        """Removes the local state of an expired entry and its companions. Returns False if that is impossible now."""
+        """Removes an expired entry and its hidden companion entries with a replicated observed remove.
+
+        Returns False if this replica cannot write, the entry's type is unknown or cannot be removed, or its shard does
+        not exist.
+        """
         shard = self._systems.find_for(key)
         try:
             self._kernel.require_writable()
@@ -444,7 +450,7 @@ class Updates:
         made: list[Entry],
         view: Snapshot | None = None,
     ) -> Entry:
-        """Validates one part of an update and returns its entry. A newly created entry is appended to `made`."""
+        """Validates an update's operations on one key, and returns the entry. A new entry is appended to `made`."""
         if entry is None:
             entry = self.make(key)[1]
             made.append(entry)

@@ -1,5 +1,5 @@
-"""Diagnostics for `crdtmesh explain`: the value, writers and contexts of one entry, locally or at a peer.
+"""Diagnostics for `crdtmesh state explain`: one entry's value, writers and causal contexts, on any node.
 
-Nothing here changes replicated state. Read `explanation` first. `peers` requests an explanation from another node, with
+Nothing here changes replicated state. Read `explanation` first. `peers` requests this report from another node, with
 one EXPLAIN and one EXPLAINED message (`messages`).
 """

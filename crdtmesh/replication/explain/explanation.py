@@ -1,4 +1,4 @@
-"""Builds the explanation of one entry for `crdtmesh explain`: its value, writers and contexts on this replica."""
+"""Builds the report for `crdtmesh state explain`: an entry's value, writers and causal contexts on this replica."""
 
 import hashlib
 import itertools
@@ -14,24 +14,26 @@ from crdtmesh.replication.state.events import AnyType
 from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.state.unknown_types import canonical
 
-# Intervals reported per context and replica id. Enough to show where the gaps are, and keeps a message below 1 MB.
+# Limit on the dot ranges reported per replica id and set of dots (live, applied, known). Enough to show where the gaps
+# are, and keeps a message below 1 MB.
 INTERVALS_MAX: Final = 100
 
 # Limit on the replica ids reported. Those that wrote the entry have priority.
 WRITERS_MAX: Final = 1_000
 
-# Limit on the dot ranges of the index that are searched for an entry's last events. A full search takes about 10 ms.
+# Limit on the dot ranges of the shard's index that are searched for an entry's last events. A full search takes about
+# 10 ms.
 RUNS_MAX: Final = 100_000
 
 FINGERPRINT_BYTES: Final = 16
 
 
 class EntryCapture:
-    """A copy of one entry, from which the explanation is computed on the loop or in a thread.
+    """A copy of one entry, from which `work` computes the report for `crdtmesh state explain`, possibly in a thread.
 
     Attributes:
         length: approximate encoded size of the entry in bytes.
-        found: the explanation. It has no value and no writers until `work` has run.
+        found: the report. It has no value and no writers until `work` has run.
     """
 
     __slots__ = ("_applied", "_known", "_last", "_low", "_store", "_type", "found", "length")
@@ -56,7 +58,7 @@ class EntryCapture:
             self.found = self.found._replace(version=entry.version)
 
     def work(self) -> None:
-        """Completes the explanation. Changes no shared state."""
+        """Adds the entry's value, writers and hash to the report in `found`. Changes no shared state."""
         data_type, store, table = self._type, self._store, self._known.table
         live = CausalContext(table, () if data_type is None else data_type.dots(store))
         self.found = self.found._replace(writers=self._writers(live))

@@ -1,4 +1,4 @@
-"""Codec of the messages that request a peer's explanation of an entry.
+"""Codec of the messages that request a peer's diagnostic report (explanation) on an entry.
 
     requester                            peer
     EXPLAIN  number, key, type    ──►
@@ -24,7 +24,7 @@ from crdtmesh.replication.quorum.messages import NUMBER
 
 
 class Request(NamedTuple):
-    """Requests the explanation of an entry. The system of `key` is not encoded in the body."""
+    """Requests a peer's diagnostic report on an entry. The system of `key` is not encoded in the body."""
 
     number: int
     key: EntryKey

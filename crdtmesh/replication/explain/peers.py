@@ -1,4 +1,4 @@
-"""Requests explanations of entries from peers, and responds to their requests. No state changes on either side."""
+"""Requests diagnostic reports on entries from peers, and responds to their requests. Neither changes state."""
 
 from collections.abc import Hashable
 from functools import partial
@@ -24,7 +24,7 @@ class _Asked(NamedTuple):
 
 
 class PeerExplainer:
-    """Sends and serves EXPLAIN requests.
+    """Sends and serves EXPLAIN requests, which ask a node for a diagnostic report on its copy of an entry.
 
     Attributes:
         is_silent: if True, requests from peers are ignored.
@@ -32,13 +32,13 @@ class PeerExplainer:
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        # Request numbers start at a random value in each run, so that a response to an earlier run is ignored.
+        # Request numbers start at a random value, so that a response to a request from before a restart is ignored.
         self._number = int.from_bytes(kernel.systems.clock.replica_id[:7], "big")
         self._asked: dict[int, _Asked] = {}
         self.is_silent = False
 
     def ask(self, ticket: Hashable, peer: str, key: EntryKey, *, timeout_ns: int, now_ns: int) -> None:
-        """Sends a request.
+        """Asks a peer for a diagnostic report (explanation) on its copy of an entry.
 
         Exactly one `PeerExplained` is emitted later. Its explanation is None if the request cannot be sent, times out,
         or loses its link.
@@ -53,7 +53,7 @@ class PeerExplainer:
         kernel.send_body(peer, wire.Kind.EXPLAIN, encode_request(Request(self._number, key)), key.system)
 
     def on_request(self, source: str, request: Request, system: System, _: wire.Frame) -> None:
-        """Handles an EXPLAIN by sending the explanation of the local entry."""
+        """Handles an EXPLAIN by sending the diagnostic report on the local copy of the entry."""
         if self.is_silent:
             return
         capture = EntryCapture(self._kernel.systems, request.key._replace(system=system.name))

@@ -6,19 +6,20 @@
     "R"                                  peers: see `PeersRow`
     "c"                                  empty; marks a store with outbox calls, which older versions would drop
     "e" shards system shard number       an entry: key, type, dot store
-    "p" shards system shard number dot   a large piece of an entry, see `large_pieces`
+    "p" shards system shard number dot   a large update of a Yjs document, see `large_pieces`
     "i" shards system shard count        dot ranges indexed between two checkpoints, and multi-key events
-    "s" shards system shard              applied set, known set and trim point of the shard
+    "s" shards system shard              the shard's applied, known and trimmed dots
 
 `shards` is the number of shards per system. A checkpoint starts when the log is large enough:
 
-1. It captures each shard's contexts, and the length of the log.
-2. It writes the entries that were dirty at that time, one slice per flush. Large rows come later, from a thread.
+1. It captures each shard's contexts (its applied, known and trimmed dots), and the length of the log.
+2. It writes the entries that were dirty at that time, a limited number per disk write. Large rows come later, from a
+   thread.
 3. It writes the captured contexts and the new part of the index, and deletes the log up to the captured length.
 
-An entry on disk may be newer than the stored applied set. This is safe because the log still has the newer events, and
-applying them again changes nothing. After a crash during a checkpoint, the previous checkpoint's contexts and the whole
-log are still there.
+An entry on disk may be newer than the stored set of applied events. This is safe because the log still has the newer
+events, and applying them again changes nothing. After a crash during a checkpoint, the previous checkpoint's contexts
+and the whole log are still there.
 
 The rows of entries that were dropped since the previous checkpoint are deleted only in step 3, because the old index
 rows refer to them. An entry that is recreated before then gets its old number, so it never has two rows. If it was
@@ -71,9 +72,9 @@ ShardName = tuple[str, int]
 
 
 class PeersRow(NamedTuple):
-    """The stored row that records whether this disk has caught up, and which peers may be about to become voters.
+    """Records whether this node has ever caught up on this disk, and which peers may be about to become voters.
 
-    It holds node names separated by zero bytes. Commit a01a7e5 understands only the first name.
+    The row holds node names separated by zero bytes. Commit a01a7e5 understands only the first name.
 
     Attributes:
         reconciled_node: this node's name, once it has caught up with a peer using this disk. Empty until then.
@@ -94,7 +95,7 @@ class PeersRow(NamedTuple):
         return cls(node, frozenset(unlisted))
 
 
-# An encoded row above this size stays cached until the entry's fingerprint has been computed from it, because encoding
+# An encoded row above this size stays cached until it has been hashed for comparison with peers, because encoding
 # it a second time would be slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
@@ -116,7 +117,7 @@ class _Mark(NamedTuple):
 
 
 class _Covered(NamedTuple):
-    """The state of a shard in its rows on disk: its contexts, number of multi-key events, and number of trims."""
+    """What the last checkpoint stored for a shard: its sets of dots, and its counts of multi-key events and trims."""
 
     applied: CausalContext
     known: CausalContext
@@ -138,7 +139,7 @@ def counted_bytes(size_bytes: int, events: int) -> int:
 
 
 class Checkpoints:
-    """Writes checkpoints in slices. `records` is called whenever a commit group is closed."""
+    """Writes checkpoints incrementally: before each disk write, `records` adds the next part of the checkpoint."""
 
     def __init__(self, options: ReplicationOptions) -> None:
         self._options = options
@@ -149,7 +150,7 @@ class Checkpoints:
         self._entries: deque[tuple[Shard, int]] = deque()
         self._awaited: deque[tuple[Shard, OffloadedRow]] = deque()
         self._mark_rows = 0
-        # Per shard: the number of index rows on disk, and the state that its rows describe.
+        # Per shard: the number of rows of its dot-to-entry index on disk, and what the last checkpoint stored.
         self._index_rows: dict[ShardName, int] = {}
         self._written: dict[ShardName, _Covered] = {}
         self._shards = options.shards
@@ -165,12 +166,12 @@ class Checkpoints:
         return bool(self._marks)
 
     def records(self, shards: Iterable[Shard], new_rows: int, new_bytes: int) -> Iterator[Record]:
-        """Yields the checkpoint records for the commit group that is being closed. Starts a checkpoint if one is due.
+        """Yields the checkpoint records to include in the next disk write. Starts a checkpoint if one is due.
 
         Args:
             shards: all shards of the replica.
-            new_rows: number of log rows in this commit group. A checkpoint that starts now does not delete them.
-            new_bytes: the weight of these rows.
+            new_rows: number of log rows in that write. A checkpoint that starts now does not delete them.
+            new_bytes: the weight of these rows, according to `counted_bytes`.
         """
         if not self._marks:
             options = self._options
@@ -207,7 +208,7 @@ class Checkpoints:
                 yield record
 
     def _finished_rows(self) -> Iterator[Record]:
-        """Yields the large rows that a thread has finished since the last flush, in the order of their requests."""
+        """Yields the rows of large entries that a thread has finished encoding, in the order of their requests."""
         while self._awaited and self._awaited[0][1].is_done:
             shard, row = self._awaited.popleft()
             entry = row.entry
@@ -247,7 +248,7 @@ class Checkpoints:
         shard.entries.settle()
 
     def _index_records(self, mark: _Mark) -> Iterator[Record]:
-        """Yields the index rows to write: the dot ranges added since the last checkpoint, or all after a trim."""
+        """Yields the rows of a shard's dot-to-entry index: those new since the last checkpoint, or all after a trim."""
         shard = mark.shard
         name = shard.system, shard.number
         rows = self._index_rows.get(name, 0)
@@ -298,7 +299,8 @@ def clock_record(bound_ms: int) -> StateRecord:
 def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateRecord]:
     """Yields the records that store an entry, and updates `entry.size_bytes`.
 
-    These are its row and, for a Yjs document, the added and deleted rows of its large pieces.
+    These are its row and, for a Yjs document, the added and deleted rows of its large updates, which are stored
+    separately.
     """
     large = large_pieces(entry)
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
@@ -344,7 +346,7 @@ def _dirty_records(shard: Shard, number: int, shards: int) -> Iterator[StateReco
 
 
 def shard_record(mark: _Mark, shards: int) -> StateRecord:
-    """Returns the row with a shard's applied set, known set and trim point."""
+    """Returns the row with a shard's applied dots, its causal context, and the dots trimmed from its index."""
     writer = Writer(mark.shard.table)
     writer.context(mark.applied)
     writer.context(mark.known)
@@ -425,12 +427,13 @@ class RowLoader:
         self.peers = PeersRow()
         self.index_rows: dict[ShardName, int] = {}
         self.promises: list[tuple[bytes, bytes]] = []
-        # The key prefix and the table of the last entry row. The next row usually belongs to the same shard.
+        # The key prefix and the shard's `EntryTable` of the entry that was loaded last. The next row usually belongs to
+        # the same shard.
         self._entry_head = b""
         self._entries: EntryTable | None = None
 
     def load_next(self, rows: StateRows) -> bool:
-        """Fast path: loads rows in bulk if they are all entries of the current shard. Returns False otherwise.
+        """Fast path: loads rows in bulk if they are all entries of the previous entry's shard. Returns False if not.
 
         Raises:
             CorruptRecord: a row does not start like an entry, or two rows have the same name.

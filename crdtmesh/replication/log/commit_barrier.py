@@ -1,4 +1,4 @@
-"""Commit barrier: holds back tickets and messages until all events that they could reveal are on disk.
+"""Commit barrier: holds back replies and messages until all events that they could reveal are on disk.
 
 The records of one flush form a *commit group*. A *ticket* is a caller's handle for awaiting the disk. A ticket or
 message waits for the newest unwritten group that has events which it could reveal. If there is no such group, it is
@@ -17,7 +17,7 @@ Send = tuple[str | None, bytes]
 
 
 class OwnCopy(NamedTuple):
-    """An internal ticket with which a local read, or a batch of quorum requests, waits for the local disk.
+    """The handle (ticket) with which a local read, or a batch of quorum requests, waits for the local disk.
 
     Attributes:
         number: identifies the batch; 0 for a read.
@@ -29,7 +29,7 @@ class OwnCopy(NamedTuple):
 
 
 class Group:
-    """A commit group: records that are written together, and the tickets and messages that wait for them."""
+    """A commit group: records that are written together, and the callers (tickets) and messages that wait for them."""
 
     __slots__ = ("records", "sends", "seq", "tickets")
 
@@ -41,10 +41,11 @@ class Group:
 
 
 class CommitBarrier:
-    """Makes tickets and messages wait for the commit groups that they may depend on.
+    """Makes callers (tickets) and messages wait for the disk writes (commit groups) that they may depend on.
 
     Attributes:
-        is_open_awaited: whether something may be waiting for the open group, so that it must be written now.
+        is_open_awaited: whether something may be waiting for the open group (the group that still collects records), so
+            that it must be written now.
     """
 
     def __init__(self) -> None:
@@ -58,12 +59,12 @@ class CommitBarrier:
 
     @property
     def is_clear(self) -> bool:
-        """Whether a new ticket or message could be released immediately."""
+        """Whether a new reply or message could be sent immediately, without waiting for a disk write."""
         return self._latest is None
 
     @property
     def is_awaited(self) -> bool:
-        """Whether a ticket or message waits for a closed group. A group with only peers' pushes has no waiters."""
+        """Whether a caller or message waits for a disk write in flight. Peers' pushes alone have no waiters."""
         return any(group.tickets or group.sends for group in self._pending)
 
     def record(self, record: Record) -> None:
@@ -86,7 +87,7 @@ class CommitBarrier:
         self.is_open_awaited = True
 
     def wait(self, ticket: Hashable) -> bool:
-        """Holds a ticket. Returns False if there is nothing to wait for."""
+        """Holds a caller's ticket until the events visible now are on disk. Returns False if it need not wait."""
         group = self._awaited()
         if group is None:
             return False
@@ -94,7 +95,7 @@ class CommitBarrier:
         return True
 
     def hold(self, peer: str | None, message: bytes) -> bool:
-        """Holds a message. Returns False if there is nothing to wait for."""
+        """Holds a message until the events visible now are on disk. Returns False if it need not wait."""
         group = self._awaited()
         if group is None:
             return False
@@ -108,7 +109,7 @@ class CommitBarrier:
         return self._latest
 
     def close_group(self) -> Persist | None:
-        """Closes the open group and returns it for writing. Returns None if it has no records."""
+        """Returns the records collected so far as one commit, and starts a new group. None if there are no records."""
         group = self._open
         if not group.records:
             return None

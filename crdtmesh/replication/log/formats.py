@@ -2,7 +2,7 @@
 
 A store keeps the oldest format that describes its data, so a node can be rolled back until it first stores something
 new. `EventWriter` passes every changed entry to the `FormatTracker`, whether the change is local or came from a peer.
-The tracker adds a `RequireFormat` record to the commit group that holds the change.
+The tracker adds a `RequireFormat` record to the commit that holds the change.
 
 To declare a new kind of entry, add a line to one of the three tables. They match the structure of an entry, never the
 text of a user's value. For data that no table describes, call `Replica.require_format` together with the write.
@@ -37,7 +37,7 @@ STATE_TAGS: Final[Mapping[str, int]] = {
     ROWS_TAG: 6,
     PINS_TAG: 6,
 }
-"""Maps a tag of an opaque actor state to the store format that such a state needs."""
+"""Maps a tag (the name of extra data embedded in an actor's state) to the store format that such a state needs."""
 
 STATE_URLS: Final[Mapping[str, int]] = {
     LINEARIZABLE_URL: 3,
@@ -49,7 +49,7 @@ class FormatTracker:
     """Raises the store's format version when an entry needs a newer format, once per version and process.
 
     Args:
-        add_record: adds a record to the open commit group.
+        add_record: adds a record to the next disk write.
     """
 
     def __init__(self, add_record: Callable[[Record], None]) -> None:
@@ -60,7 +60,7 @@ class FormatTracker:
         self._candidates = _names_above(FORMAT_FIRST)
 
     def require(self, version: int) -> None:
-        """Raises the store's format to `version`, as part of the open commit group."""
+        """Raises the store's format to `version`, as part of the next disk write."""
         if version > self._required:
             self._required = version
             self._candidates = _names_above(version)

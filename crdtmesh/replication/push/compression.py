@@ -31,7 +31,8 @@ _NAME_BYTES: Final = 4
 # A compressed payload starts with a msgpack array header. Other payloads start with 0 or 1 (`fragments`).
 _HEADS: Final = frozenset((*range(0x90, 0xA0), 0xDC))
 
-# Payloads that mean "same as the reference": an empty array of differences, or no payload at all.
+# Payloads that mean "same as the reference push (the base for compression)": an empty array of differences, or no
+# payload at all.
 _NO_CHANGES: Final = (b"\x90", b"")
 
 M = TypeVar("M")
@@ -40,7 +41,7 @@ _Shape = tuple[bytes, Scalar, int]
 
 
 class UnknownReference(Exception):
-    """A compressed push refers to a reference push that this node does not have, so the push is lost."""
+    """A compressed push is based on an earlier push that this node does not have, so it is lost."""
 
 
 def _name_of(message: bytes) -> bytes:
@@ -70,7 +71,7 @@ class Compressed(NamedTuple):
     """A push that is prepared for sending.
 
     Attributes:
-        reference: the reference push, which may be this push itself.
+        reference: the push against which it is delta-compressed, which may be this push itself.
         name: the hash that identifies the reference push.
         payload: the differences from the reference push; empty if the push is its own reference.
     """
@@ -81,7 +82,7 @@ class Compressed(NamedTuple):
 
 
 class Compressor:
-    """Compresses pushes against reference pushes, and tracks which references each peer has."""
+    """Delta-compresses pushes against earlier pushes (references), and tracks which references each peer has."""
 
     def __init__(self) -> None:
         # For each peer that accepts compression, the reference pushes that it holds, in LRU order. They are tracked per
@@ -93,7 +94,7 @@ class Compressor:
         self._by_shape: dict[_Shape, bytes] = {}
 
     def begin(self, peer: str) -> bool:
-        """Records that a peer accepts compression and has no references.
+        """Records that a peer accepts delta compression, and holds no earlier push to use as a base.
 
         Returns True if the peer was already accepting compression, so that this call is a reset.
         """
@@ -102,7 +103,7 @@ class Compressor:
         return was_reading
 
     def forget(self, peer: str) -> None:
-        """Assumes that a peer has no references, because recent pushes to it may have been lost."""
+        """Assumes that a peer holds no bases for delta compression, because recent pushes to it may have been lost."""
         if peer in self._held:
             self._held[peer] = {}
 
@@ -111,7 +112,7 @@ class Compressor:
         self._held.pop(peer, None)
 
     def compress(self, message: bytes) -> Compressed | None:
-        """Compresses a push, or makes it a new reference push.
+        """Delta-compresses a push against a similar earlier push, or makes it the base (reference) for later pushes.
 
         Returns None if the push is too large, or if no peer accepts compression.
         """
@@ -133,7 +134,7 @@ class Compressor:
         return Compressed(push, name, b"")
 
     def payloads(self, peer: str, push: Compressed) -> list[bytes]:
-        """Returns the payloads of a push for one peer. The reference push is included if the peer lacks it."""
+        """Returns the payloads of a compressed push for one peer, preceded by its base push if the peer lacks that."""
         reference, name, payload = push
         held = self._held.get(peer, {})
         is_held = held.get(name) is reference
@@ -144,7 +145,7 @@ class Compressor:
 
 
 def _difference(reference: list[Scalar], items: list[Scalar]) -> bytes | None:
-    """Encodes the items that differ from the reference, as pairs of (number of equal items skipped, new value).
+    """Encodes the items in which a push differs from its base, as pairs of (equal items skipped, new value).
 
     For integers, the value is the difference. Returns None if a difference is too large to encode.
     """
@@ -222,7 +223,7 @@ def _count(item: Scalar) -> int:
 
 
 def _keep(references: dict[bytes, M], name: bytes, reference: M) -> M | None:
-    """Marks a reference as most recently used. Returns the reference that this evicts, if any."""
+    """Marks a base for delta compression as most recently used. Returns the base that this evicts, if any."""
     references.pop(name, None)
     references[name] = reference
     return references.pop(next(iter(references))) if len(references) > REFERENCES_MAX else None

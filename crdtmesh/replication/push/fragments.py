@@ -20,7 +20,7 @@ _PART_BYTES: Final = PAYLOAD_BYTES_MAX - _HEADER.size
 _PARTS_MAX: Final = -(-MESSAGE_BYTES_MAX // _PART_BYTES)
 
 _UNFINISHED_MAX: Final = 2
-"""Messages of one peer that are reassembled at the same time: one per channel."""
+"""Messages of one peer that are reassembled at the same time: one push and one repair."""
 
 
 class MalformedFragment(Exception):

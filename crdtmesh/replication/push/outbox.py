@@ -1,6 +1,6 @@
 """Encodes local events as PUSH messages, and queues them for each peer.
 
-Every peer is sent every local event once the event is on disk. Updates of one key within a commit group are coalesced
+Every peer is sent every local event once the event is on disk. Updates of one key within one disk write are coalesced
 into one event. Events are not forwarded unless `push_interval_ns` is set (`push.tree`), because with up to about 30
 peers the origin can reach all of them, and anti-entropy repairs losses. If a peer's queue is full, further pushes are
 dropped and the peer is marked for repair.
@@ -130,7 +130,7 @@ def _sections(events: Sequence[tuple[int, Event]]) -> list[ShardEvents]:
 
 
 class Outbox:
-    """Queues payloads for linked peers until the driver takes them.
+    """Queues payloads for linked peers until the I/O layer (the driver) takes and sends them.
 
     The first push after a pause is sent immediately. Pushes that follow soon after are batched, because waking up is
     half of a peer's cost for a single push. Any other message flushes the batch, so that a voter is never asked about
@@ -179,13 +179,13 @@ class Outbox:
         self._payloads = [payload for payload in self._payloads if payload.peer != peer]
 
     def refused(self, peer: str) -> None:
-        """Marks a peer as lagging because its link was full and dropped a payload."""
+        """Marks a peer as lagging, so that anti-entropy repairs it, because its link was full and dropped a payload."""
         if peer in self._waiting:
             self.lagging[peer] = None
             self._compressor.forget(peer)
 
     def reset_references(self, peer: str) -> None:
-        """Handles a PUSH_RESET: the peer accepts compressed pushes and has no reference pushes.
+        """Handles a PUSH_RESET: the peer accepts delta-compressed pushes, and holds no earlier push as a base.
 
         A repeated PUSH_RESET means that the peer could not decompress a push, so it is marked as lagging.
         """

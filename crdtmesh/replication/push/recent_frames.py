@@ -1,9 +1,10 @@
 """Keeps recent PUSH messages to detect two processes that use the same replica id.
 
-A replica id belongs to one run of one node. It is 16 fresh random bytes at each start, so dots are never reused, even
-after a disk is lost. Cloning a running virtual machine still duplicates the id. Two checks detect this, and both are
-free in normal operation. `Shard.has_unissued_dots` finds a dot of our own id that we never issued. This module finds
-one event with two contents: if an event arrives again in a *different* message, it is compared with its first copy.
+A replica id belongs to one node until it stops. It is 16 fresh random bytes at each start, so dots are never reused,
+even after a disk is lost. Cloning a running virtual machine still duplicates the id. Two checks detect this, and both
+are free in normal operation. `Shard.has_unissued_dots` finds a dot of our own id that we never issued. This module
+finds one event with two contents: if an event arrives again in a *different* message, it is compared with its first
+copy.
 """
 
 from collections import deque

@@ -93,7 +93,7 @@ class RelayBatch:
 
 
 class Relay:
-    """Batches events until they are forwarded.
+    """Batches events until they are forwarded to this node's neighbours, by default in a spanning tree.
 
     Attributes:
         is_on: whether forwarding is enabled. If not, pushes go directly to all peers and this class is unused.
@@ -107,8 +107,9 @@ class Relay:
         self._timers = timers
         self._batch = RelayBatch()
         self._next_ns = 0
-        # The dots that were pushed to or issued by this node, by system and shard. The applied set cannot be used: an
-        # event that first arrived by a repair must still be forwarded, or downstream nodes would not get it.
+        # The dots that were pushed to or issued by this node, by system and shard. The shard's set of applied events
+        # cannot be used instead, because an event that first arrived by a repair must still be forwarded, or downstream
+        # nodes would not get it.
         self._passed: dict[tuple[str, int], CausalContext] = {}
         # The replica ids of the events in the previous batch, by peer and system. A batch with the same writers
         # compresses well as one message.

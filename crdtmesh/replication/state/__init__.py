@@ -5,6 +5,7 @@ context, so an entry needs no version vector and a removal leaves no tombstone. 
 dots. A *companion entry* is a hidden entry in the same shard that holds another entry's expiry time, operation ids or
 outbox calls, so that one event can change both.
 
-Each shard has three nested sets of dots: trim point <= applied set <= known set. The dot index maps every known dot
+Each shard has three nested sets of dots: the known set (its causal context) contains the applied set (the dots of the
+applied events), which contains the trim point (the dots that are no longer indexed). The dot index maps every known dot
 above the trim point to its entry. Read `shard` first, which explains these invariants, then `events` and `entry_table`.
 """

@@ -99,7 +99,7 @@ class DotIndex:
             return []
         dropped = list(origin.numbers[:count])
         if origin.lasts[count - 1] > last:
-            # This range extends past the trim point, so its entry is still indexed and is not returned.
+            # This range extends past `last`, so its entry is still indexed and is not returned.
             count -= 1
             origin.firsts[count] = last + 1
             dropped.pop()

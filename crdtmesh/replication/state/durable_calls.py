@@ -1,4 +1,4 @@
-"""Keys of outbox calls. Each call is a companion entry that is written in the same event as the actor's state.
+"""Keys of outbox calls. Each call is a separate entry that is written in the same event as the actor's state.
 
 A node therefore has either both a turn's state and the calls that the turn requested, or neither. The entry is hidden
 from readers. It is written once, and cleared when the call no longer needs it (`runtime.durable`). If the call becomes
@@ -21,7 +21,7 @@ The name is empty if the failed call was submitted directly instead of by an act
 """
 
 JOB_PREFIX: Final = "job\x1f"
-"""In the system `_mesh`, the start of the keys of a job's record and of its companion entries."""
+"""Key prefix of a job's record and of the hidden entries that belong to it, in the internal system `_mesh`."""
 
 CALL_TYPE: Final = "FWWRegister"
 

@@ -20,7 +20,7 @@ class EntryView(Protocol):
 
     @property
     def version(self) -> int:
-        """A counter that increases with every change of the entry in this run of the node."""
+        """A counter that increases with every change of the entry. It is not comparable across restarts."""
         ...
 
     @property
@@ -52,20 +52,20 @@ class Entry:
 
     Attributes:
         name: the key and type, without the system.
-        number: identifies the entry in the shard's dot index and on disk.
+        number: identifies the entry on disk, and in the shard's index from dots to entries.
         data_type: the CRDT implementation that joins, mutates and encodes `store`.
         store: the CRDT's dot store, which holds the live dots and their values.
         version: increases with every change.
         size_bytes: an upper estimate of the encoded size. It is measured again when it nears a limit.
         is_dirty: True if the entry changed since a checkpoint last wrote it.
-        needs_hashing: True if the entry changed since it was last added to the bucket hashes.
+        needs_hashing: True if the entry changed since it was last hashed for comparison with peers (`fingerprints`).
         is_untouched: True if nothing was ever joined into the entry and it has no row on disk.
         is_over_soft_limit: True if the entry has passed the soft size limit and this was reported.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.
         changes: the log in which `recent_changes` records the entry's changes, if any.
-        row: the cached encoded row, or empty. It is dropped when the entry changes, or when both the checkpoint and the
-            bucket hashes have used it.
+        row: the entry's cached encoding for the disk, or empty. It is dropped when the entry changes, or when it has
+            been both checkpointed and hashed.
     """
 
     __slots__ = (

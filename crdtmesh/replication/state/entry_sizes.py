@@ -23,7 +23,7 @@ _PIECE_BYTES: Final = 12
 """Approximate bytes that each stored update (piece) of a Yjs document takes in addition to its content."""
 
 _ESTIMATED_BYTES_MAX: Final = 16 * 1024
-"""Size estimates up to this are used as they are, because such an entry is too small to be offloaded anyway."""
+"""Size estimates up to this are used as they are, because such an entry is too small to need a worker thread anyway."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16
@@ -31,10 +31,10 @@ _SCALARS: Final = frozenset({int, float, bool, str, bytes, type(None)})
 
 
 def length_of(view: EntryView) -> int:
-    """Returns the approximate encoded size of an entry, for deciding whether to offload work on it.
+    """Returns the approximate encoded size of an entry, for deciding whether to process it in a worker thread.
 
-    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The store
-    itself is therefore inspected when that is cheap: for sets, documents, and stores with few parts (a few
+    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The CRDT
+    state itself is therefore inspected when that is cheap: for sets, Yjs documents, and states with few parts (a few
     microseconds).
     """
     estimate = view.size_bytes
@@ -45,7 +45,7 @@ def length_of(view: EntryView) -> int:
 
 
 def _size_of_few(store: Any) -> int | None:
-    """Returns the approximate encoded size of a store, or None if it has many parts or an unknown structure."""
+    """Returns the approximate encoded size of a CRDT state, or None if it has many parts or an unknown structure."""
     if isinstance(store, KeyedDots):
         return sum(map(len, store.keys)) + _PART_BYTES * len(store.keys)
     if isinstance(store, Updates):
@@ -76,7 +76,7 @@ def _payload_size(payload: Any) -> int | None:
 def measure(entry: Entry, table: ReplicaTable) -> int:
     """Updates `entry.size_bytes` to the encoded size, and returns it.
 
-    Complexity: O(entry), or O(1) if its row is cached. A document's size is approximated in O(pieces).
+    Complexity: O(entry), or O(1) if its encoding is cached. A Yjs document's size is approximated in O(stored updates).
     """
     if entry.name.type_name == DOCUMENT_TYPE:
         entry.size_bytes = _size_of_document(entry.store)
@@ -90,7 +90,7 @@ def measure(entry: Entry, table: ReplicaTable) -> int:
 
 
 def is_measured(entry: Entry, size_bytes: int) -> bool:
-    """Returns True if an update of this size pushes the estimate past a limit, so that the entry must be measured."""
+    """Returns True if an update of this size pushes an entry's estimated size past a limit, so it must be measured."""
     estimate = entry.size_bytes + size_bytes
     return estimate > ENTRY_BYTES_SOFT and (not entry.is_over_soft_limit or estimate > ENTRY_BYTES_MAX)
 
@@ -103,7 +103,7 @@ def require_room(
     replaces: bool = False,
     document_bytes_max: int = DOCUMENT_BYTES_MAX,
 ) -> bool:
-    """Adds an update's size to an entry's estimate, and measures the entry if the estimate passes a limit.
+    """Adds an update's size to an entry's estimated size, and measures the entry if the estimate passes a limit.
 
     If the update replaces the value, only its own size counts. An update of size 0 is a removal, and is allowed even if
     concurrent updates on other nodes have made the entry too large.

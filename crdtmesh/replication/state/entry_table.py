@@ -40,7 +40,8 @@ class EntryTable:
         table: the replica ids of the shard's dots.
 
     Attributes:
-        piece_rows: for each entry number, the dots of the pieces that have their own rows on disk (`large_pieces`).
+        piece_rows: for each entry number, the dots of the large Yjs updates that have their own rows on disk
+            (`large_pieces`).
     """
 
     __slots__ = (
@@ -65,7 +66,7 @@ class EntryTable:
         self._table = table
         # `_by_type` maps type and key to the entry number; a flat map with tuple keys would take 72 bytes more per
         # entry. Keys stay in UTF-8, as in the rows, which makes startup 10 % faster. `_numbered` maps the number to the
-        # entry or its packed row.
+        # entry, or to its encoded row if it is not decoded yet.
         self._by_type: dict[str, dict[bytes, int]] = {}
         self._numbered: list[Entry | bytes | None] = []
         # The separately stored large updates of Yjs documents that are not decoded yet, by entry number
@@ -94,7 +95,7 @@ class EntryTable:
         return sum(map(len, self._by_type.values()))
 
     def __iter__(self) -> Iterator[Entry]:
-        """Yields all entries for reading only. Packed rows are decoded temporarily."""
+        """Yields all entries for reading only. Entries that are still encoded are decoded temporarily."""
         for _, number in self.names():
             if (entry := self.peek(number)) is not None:
                 yield entry
@@ -154,14 +155,14 @@ class EntryTable:
         return name_in(entry) if type(entry) is bytes else entry.name  # type: ignore[union-attr]
 
     def peek(self, number: int) -> Entry | None:
-        """Returns the entry with this number for reading only. A packed row is decoded temporarily."""
+        """Returns the entry with this number for reading only. If it is still encoded, it is decoded temporarily."""
         entry = self._numbered[number]
         return self._unpacked(number, entry) if type(entry) is bytes else entry  # type: ignore[return-value]
 
     def peek_view(self, key: EntryKey) -> EntryView | None:
         """Returns a read-only view of an entry, or None if it is empty.
 
-        A packed row is decoded lazily and temporarily.
+        An entry that is still encoded is decoded lazily and temporarily.
         """
         number = self._number_of(key[1:])
         if number is None:
@@ -181,7 +182,7 @@ class EntryTable:
     def repack(self, entry: Entry, row: bytes) -> None:
         """Replaces a decoded entry by `row`, its current and complete encoding, to save memory.
 
-        Does nothing if the entry is dirty, hidden, empty, recently recreated, or has an open snapshot.
+        Does nothing if the entry is dirty, expired, empty, recently recreated, or has an open snapshot.
         """
         is_busy = entry.is_dirty or entry.is_hidden or entry.is_bottom or entry.open_snapshot is not None
         if not is_busy and entry.name not in self._returned and self._numbered[entry.number] is entry:
@@ -264,7 +265,7 @@ class EntryTable:
         return self._number_of(name) is None and name not in self._dropped and not self._version
 
     def add_row(self, name: EntryName, data: bytes) -> int:
-        """Adds a packed entry, in the row format of the disk, and returns its number. Check `takes_row` first."""
+        """Adds an entry from its encoded row without decoding it, and returns its number. Check `takes_row` first."""
         number = self._number_for(name)
         self._take(name, number)
         self._numbered[number] = data
@@ -278,7 +279,7 @@ class EntryTable:
         return entry
 
     def restore_row(self, number: int, data: bytes) -> None:
-        """Restores a packed entry from disk under its number. Skipped numbers are left for later rows.
+        """Restores an entry from disk under its number, without decoding it. Skipped numbers are left for later rows.
 
         Raises:
             CodecError: the row does not start like an entry.
@@ -290,7 +291,7 @@ class EntryTable:
         """Restores one separately stored update of a Yjs document whose main row is already loaded.
 
         Raises:
-            ValueError: no packed entry has this number.
+            ValueError: no entry with this number is loaded and still encoded.
         """
         if not (number < len(self._numbered) and type(self._numbered[number]) is bytes):
             raise ValueError(f"entry number {number}, to which a piece belongs, has no row")
@@ -298,7 +299,7 @@ class EntryTable:
         self.piece_rows.setdefault(number, set()).add(dot)
 
     def restore_rows(self, numbers: Sequence[int], rows: Sequence[bytes]) -> bool:
-        """Restores many packed entries with ascending numbers.
+        """Restores many entries from disk without decoding them. Their numbers must ascend.
 
         Returns:
             False, without changing anything, if the numbers are out of bounds or not above all existing numbers.
@@ -443,7 +444,7 @@ class EntryTable:
         return keys
 
     def voter_lists(self) -> Iterator[Entry]:
-        """Yields the non-empty voter lists, if this shard belongs to `_mesh`. Complexity: O(voter lists)."""
+        """Yields the non-empty voter lists, which are in the internal system `_mesh`. Complexity: O(voter lists)."""
         return (e for number in self._voter_lists if (e := self.numbered(number)) is not None and not e.is_bottom)
 
     def _remove(self, entry: Entry) -> None:

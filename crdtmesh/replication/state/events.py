@@ -46,21 +46,21 @@ class Event(NamedTuple):
 
     @property
     def dots(self) -> CausalContext:
-        """The dots that this event adds to the applied set."""
+        """The dots that this event owns. They count as applied once the event is applied."""
         covered = self.parts[0].delta.context
         run = CausalContext.of_bounds(covered.table, [self.first, self.last + 1])
         return run if len(self.parts) > 1 else run.intersection(covered)
 
 
 class EntryState(NamedTuple):
-    """The part of an entry that a repair sends: whatever is not in the receiver's applied set (its vector).
+    """The part of an entry that a repair sends: whatever the receiver has not applied yet.
 
     It can be joined on its own.
 
     Attributes:
         name: identifies the entry.
-        store: the part of the dot store that the vector does not cover.
-        context: the entry's dots that the vector does not cover. It may include further dots of the same entry.
+        store: the part of the dot store whose dots the receiver has not applied.
+        context: the entry's dots that the receiver has not applied. It may include further dots of the same entry.
         unapplied: the dots in `context` whose events the sender has not applied. It only knows that they are
             superseded.
     """
@@ -77,12 +77,12 @@ class StaleOffer(Exception):
 
 
 class Offered(NamedTuple):
-    """The contexts of the sender of a shard transfer.
+    """The sets of dots that describe the sender's copy of the shard in a shard transfer.
 
     Attributes:
-        known: the sender's known set.
-        applied: the sender's applied set.
-        low: the sender's trim point.
+        known: the sender's causal context.
+        applied: the dots of the events that the sender has applied.
+        low: the dots that the sender has trimmed from its index, and so can no longer send in a repair.
         late: the dots of `known` that reached the receiver by another route after the two sides compared their entries.
     """
 

@@ -1,7 +1,7 @@
 """Expiry: an entry is hidden when its ttl ends, and later removed by one node unless an update has extended it.
 
-The expiry time is stored in a companion entry: a register of milliseconds since 1970, written in the same event as the
-update that set or raised it. Each node compares it with its own clock, but the clock only *hides* the entry. An
+The expiry time is stored in a hidden companion entry: a register of milliseconds since 1970, written in the same event
+as the update that set or raised it. Each node compares it with its own clock, but the clock only *hides* the entry. An
 ordinary event *removes* it, as an observed remove of both entries. Clock skew and long-absent nodes therefore never
 resurrect a removed entry. An update that the remover had not seen survives with its own expiry time.
 
@@ -41,7 +41,7 @@ from crdtmesh.replication.state.operation_ids import EXPIRY_MARK, IDS_MARK, IDS_
 from crdtmesh.replication.state.systems import Systems
 
 EXPIRY_TYPE: Final = "MVRegister"
-"""The type of an expiry entry. It keeps all concurrent values, and the latest time wins."""
+"""The type of the hidden entry that stores an expiry time. It keeps all concurrent values, and the latest time wins."""
 
 NO_EXPIRY_MS: Final = 0
 """A special ttl that removes the entry's expiry."""
@@ -63,7 +63,7 @@ NEVER_DUE_MS: Final = 1 << 62
 
 
 def expiry_key(key: EntryKey) -> EntryKey:
-    """Returns the key of the companion entry that stores an entry's expiry time."""
+    """Returns the key of the hidden entry that stores an entry's expiry time."""
     return EntryKey(key.system, f"{key.key}{EXPIRY_MARK}{key.type_name}", EXPIRY_TYPE)
 
 
@@ -175,7 +175,7 @@ class Expiry:
     def _refresh(self, key: EntryKey, companion: Entry | None = None) -> None:
         """Records an entry's current expiry time, and unhides the entry if that time has changed.
 
-        A caller that has the expiry entry at hand passes it as `companion`, which saves the lookup.
+        `companion` is the hidden entry that stores the expiry time. Passing it saves a lookup.
         """
         before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key, companion)
         is_gone = expires_ms == GONE_MS
@@ -190,7 +190,7 @@ class Expiry:
             self._show(key)
 
     def _stated_ms(self, key: EntryKey, companion: Entry | None = None) -> int | None:
-        """Returns an entry's expiry time, or None. A time embedded in the value overrides the companion entry."""
+        """Returns an entry's expiry time, or None. A time embedded in the value overrides one stored separately."""
         entry = self._systems.entry(key) if key.type_name == REGISTER_TYPE else None
         until_ms = None if entry is None else until_in(entry.store)
         return expires_ms(companion or self._systems.entry(expiry_key(key))) if until_ms is None else until_ms
@@ -288,7 +288,7 @@ class Expiry:
 
 
 def expires_ms(companion: EntryView | None) -> int | None:
-    """Returns the latest time in an expiry entry, or None if it has none."""
+    """Returns the latest of the concurrent times in an entry that stores an expiry time, or None if it has none."""
     if companion is None:
         return None
     latest: int | None = None

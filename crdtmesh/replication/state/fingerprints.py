@@ -4,7 +4,7 @@ Entry names are hashed into 4,096 buckets. A bucket hash is the sum, modulo 2**1
 is updated by subtracting an entry's old hash and adding the new hash. Only an entry's dot store is hashed, and empty
 entries are omitted. Replicas with equal entries therefore have equal bucket hashes, whatever their contexts are.
 
-An update only marks its entry. Hashing happens in slices when the bucket hashes are needed, and a shard has no
+An update only marks its entry. Hashing happens in short steps when the bucket hashes are needed, and a shard has no
 fingerprints at all before their first use.
 """
 
@@ -24,11 +24,11 @@ from crdtmesh.replication.state.unknown_types import canonical
 HASH_BYTES: Final = 16
 
 # Limit on the attempts to encode a large entry in a thread. An attempt fails if the entry changes meanwhile. Once only
-# entries at this limit remain, they are hashed on the loop, because otherwise hashing might never finish.
+# entries at this limit remain, they are hashed on the event loop, because otherwise hashing might never finish.
 _ATTEMPTS_MAX: Final = 4
 
 # `hash_pending` limits its work by a number of entries. Every _ENTRY_BYTES bytes that it has to encode count as one
-# more entry, so a step of 512 entries takes about as long as one slice of a checkpoint.
+# more entry, so a step of 512 entries takes about as long as one step of a checkpoint.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(HASH_BYTES)
@@ -52,7 +52,7 @@ def _hash_of(name: tuple[str, str], content: bytes) -> bytes:
 
 
 class Fingerprints:
-    """The bucket hashes of one shard.
+    """Hashes of one shard's entries, summed per bucket, which replicas compare to find the entries that differ.
 
     Args:
         offloaded_rows: encodes the rows of large entries in a thread.
@@ -94,7 +94,7 @@ class Fingerprints:
             self._unhashed.append(entry.number)
 
     def added(self, numbers: Iterable[int]) -> None:
-        """Marks entries that were added as packed rows to be hashed."""
+        """Marks entries to be hashed that a shard transfer has added as encoded rows."""
         self._unhashed += numbers
 
     def forget(self, entry: Entry) -> None:
@@ -134,7 +134,7 @@ class Fingerprints:
         return True
 
     def _awaits_row(self, number: int) -> bool:
-        """Returns True if hashing an entry is deferred because it is large. Asks a thread for its row if needed."""
+        """Returns True if hashing an entry is deferred because it is large, and may offload its encoding."""
         entry = None if self._entries.packed(number) is not None else self._entries.peek(number)
         row = self._awaited.pop(number, None)
         if entry is None or entry.row:

@@ -19,7 +19,8 @@ PATTERN_CHARS_MAX: Final = 256
 class KeyRules(Generic[V]):
     """Maps keys to values by glob pattern: `*` matches any characters and `?` matches one character.
 
-    Companion entries use the rule of their entry. No rule applies in the system `_mesh`.
+    A hidden entry, such as an expiry time, uses the rule of the entry that it belongs to. No rule applies in the
+    internal system `_mesh`.
 
     Attributes:
         is_empty: True if there are no rules.

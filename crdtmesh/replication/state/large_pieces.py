@@ -17,7 +17,7 @@ DOCUMENT_TYPE: Final = "YDocument"
 
 
 def large_pieces(entry: Entry) -> dict[Dot, bytes]:
-    """Returns the pieces of a document that get their own rows. Empty for entries of other types."""
+    """Returns the large updates of a Yjs document, which get their own rows on disk. Empty for other types."""
     if entry.name.type_name != DOCUMENT_TYPE:
         return {}
     live: Mapping[Dot, Piece] = entry.store.live
@@ -25,7 +25,7 @@ def large_pieces(entry: Entry) -> dict[Dot, bytes]:
 
 
 def with_pieces(store: Any, pieces: Mapping[Dot, bytes], table: ReplicaTable) -> Updates:
-    """Returns a document's store with its large pieces added. They come from the local disk and are not validated."""
+    """Returns a Yjs document's state with its large updates added. They come from disk and are not validated."""
     live: dict[Dot, Piece] = {**store.live}
     live.update((dot, Piece(table.id_of(replica_of(dot)), data)) for dot, data in pieces.items())
     return Updates(live)

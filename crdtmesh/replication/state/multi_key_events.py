@@ -13,7 +13,7 @@ Run = tuple[Dot, Dot]
 
 
 class Spans:
-    """The dot ranges of multi-key events, numbered in order of arrival."""
+    """The dot ranges of the events that changed several keys, numbered in order of arrival."""
 
     __slots__ = ("_index", "_runs")
 

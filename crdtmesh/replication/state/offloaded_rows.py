@@ -1,7 +1,7 @@
-"""Encodes the rows of large entries in a worker thread, from a copy.
+"""Encodes large entries as rows for the disk. This runs in a worker thread, on a copy of the entry.
 
-Changing one element invalidates an entry's whole row, which both checkpoints and fingerprints need. Both request the
-row of a large entry here, and continue with other entries until it is ready.
+Changing one element invalidates an entry's whole row, which is needed both for checkpoints and for hashing. Both
+request the row of a large entry here, and continue with other entries until it is ready.
 
 A checkpoint can use the row even if the entry has changed again since, because the log keeps all events since the start
 of the checkpoint.
@@ -24,7 +24,7 @@ _AT_A_TIME: Final = 2
 
 
 class OffloadedRow(OffloadedWork):
-    """Encodes the row of an entry in the state that it has when `begin` is called.
+    """Encodes an entry as a row for the disk, in the state that it has when `begin` is called.
 
     Args:
         entry: the entry to encode.
@@ -66,11 +66,11 @@ class OffloadedRow(OffloadedWork):
 
 
 class OffloadedRows:
-    """Queue of rows to encode in a worker thread.
+    """Queue of large entries that a worker thread encodes as rows for the disk.
 
     Args:
         options: define which entries are large.
-        events: the queue of core events, through which the driver receives the work.
+        events: the replica's output queue. Work that is appended to it is run in the thread.
     """
 
     __slots__ = ("_events", "_options", "_waiting", "_writing")
@@ -85,7 +85,7 @@ class OffloadedRows:
         """Queues the row of a large entry for encoding, and returns the pending work.
 
         Returns None if the row is already cached, or if the entry is small, empty or a Yjs document (which is stored in
-        several rows). The caller then encodes it on the loop if necessary.
+        several rows). The caller then encodes it on the event loop if necessary.
         """
         if entry.row or not self._options.is_large(entry.size_bytes):
             return None

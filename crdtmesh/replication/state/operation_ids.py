@@ -1,9 +1,9 @@
 """Operation ids: idempotency keys that deduplicate updates, so that an `unknown` outcome can be retried safely.
 
-A key's ids are stored in a companion entry: an add-wins set of (id, expiry time). For a turn the element also holds the
-reply, which is returned to a retry. The set changes in the same event as the update, so every node that has the update
-also has its id. An id is remembered for OPERATION_ID_MS, or until the key has OPERATION_IDS_PER_KEY_MAX newer ids.
-Pruning scans all ids, so only one update in PRUNE_EVERY does it. If updates stop, `expiry` removes the set.
+A key's ids are stored in a hidden companion entry: an add-wins set of (id, expiry time). For a turn the element also
+holds the reply, which is returned to a retry. The set changes in the same event as the update, so every node that has
+the update also has its id. An id is remembered for OPERATION_ID_MS, or until the key has OPERATION_IDS_PER_KEY_MAX
+newer ids. Pruning scans all ids, so only one update in PRUNE_EVERY does it. If updates stop, `expiry` removes the set.
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
@@ -22,10 +22,10 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.entry import EntryView
 
 SEPARATOR: Final = "\0"
-"""Separates an entry's key from the suffix that names a companion entry. Users' keys cannot contain it."""
+"""Separates an entry's key from the suffix of a hidden entry that belongs to it. Users' keys cannot contain it."""
 
 EXPIRY_MARK: Final = f"{SEPARATOR}expires{SEPARATOR}"
-"""Joins an entry's key and type name to form the key of its expiry entry (`expiry`)."""
+"""Joins an entry's key and type name to form the key of the hidden entry that stores its expiry time."""
 
 IDS_MARK: Final = f"{SEPARATOR}operations"
 """Appended to an entry's key to form the key of the entry that holds its operation ids."""
@@ -49,8 +49,9 @@ class Answer(NamedTuple):
 
     Attributes:
         type_url, payload: the fields of a protobuf `Any`.
-        stamp: for an opaque state, the stamp of the write that recorded the id. A reply with a stamp does not prove
-            that the operation took effect, because that write may have lost to a concurrent write.
+        stamp: for an actor with an opaque (last-writer-wins) state, the timestamp of the write that recorded the id. A
+            reply with a stamp does not prove that the operation took effect, because that write may have lost to a
+            concurrent write.
     """
 
     type_url: str = ""
@@ -68,7 +69,7 @@ _REMOVED_AT_ONCE_MAX: Final = 256
 
 
 def ids_key(key: EntryKey) -> EntryKey:
-    """Returns the key of the companion entry that holds an entry's operation ids."""
+    """Returns the key of the hidden entry that holds an entry's operation ids."""
     return EntryKey(key.system, f"{key.key}{IDS_MARK}", IDS_TYPE)
 
 

@@ -1,7 +1,7 @@
 """A view of an entry that is still an encoded row, for readers that need it only once.
 
-Most entries of a large system are packed, and a watch of the whole system needs only their values. Unpacking them would
-take three times as long, and ten times the memory for as long as the node runs.
+Most entries of a large system are never decoded, and a watch of the whole system needs only their values. Decoding them
+would take three times as long, and ten times the memory for as long as the node runs.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from crdtmesh.replication.state.rows import single_write_in
 
 
 class PackedEntry:
-    """An `EntryView` of an encoded row.
+    """An `EntryView` of an entry that is still in its disk encoding (its row).
 
     Args:
         row: the row of a non-empty entry.

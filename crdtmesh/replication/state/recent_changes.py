@@ -1,4 +1,4 @@
-"""Recent changes of entries, with the value before and after each change, for `crdtmesh explain`.
+"""Recent changes of entries, with the value before and after each change, for `crdtmesh state explain`.
 
 Values are computed on demand. For each entry, this module keeps one copy of the store and the immutable deltas that
 followed it. Replaying the deltas on the copy gives the intermediate values:
@@ -37,7 +37,7 @@ _CHANGE_BYTES: Final = 650
 
 # Showing old values needs a copy of the entry's store. Stores up to _COPIED_FREELY_BYTES are always copied. Larger
 # copies are limited by a token bucket of _COPIED_PER_MS bytes per millisecond, which is less than 1 % of CPU time.
-# Without a copy, only the writer and the time of each change are recorded.
+# Without a copy, only the writing replica and the time of each change are recorded.
 _COPIED_FREELY_BYTES: Final = 1_024
 _COPIED_PER_MS: Final = 1_000
 _CREDIT_MAX: Final = 1_000_000
@@ -103,19 +103,19 @@ class _Log:
 
     @property
     def value_bytes(self) -> int:
-        """An approximate upper bound on the size of the entry's value during this log."""
+        """An approximate upper bound on the size of the entry's value after any of these changes."""
         return self.size_bytes - _CHANGE_BYTES * len(self.changes)
 
 
 class RecentChanges:
-    """The recent changes of all entries of a replica.
+    """A bounded in-memory history of the changes of all entries of a replica, for diagnostics.
 
     Args:
         bytes_max: approximate memory budget.
 
     Attributes:
-        is_on: whether changes are recorded. False while the log is replayed at startup.
-        at_ms: wall-clock time of the current change.
+        is_on: whether changes are recorded. False while the write-ahead log is replayed at startup.
+        at_ms: wall-clock time of the change that is being applied.
         size_bytes: approximate size of each delta of the current change.
         cause: the cause of the current change, in a format that the replica's owner defines. The code that sets it must
             also reset it.
@@ -249,7 +249,7 @@ class RecentChanges:
 
 
 class _Replay:
-    """Replays the deltas of a log on a copy of its store."""
+    """Reconstructs an entry's past values by replaying its recorded deltas on a copy of its earlier state."""
 
     def __init__(self, log: _Log) -> None:
         self._type = log.data_type

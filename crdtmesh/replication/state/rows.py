@@ -70,7 +70,7 @@ def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
     """Validates a row from a peer, and returns its live dots.
 
     Args:
-        table: the shard's replica ids; not modified.
+        table: the replica ids that the shard knows; not modified.
 
     Raises:
         CodecError: the row is malformed or uses replica ids that are not in `table`. It must be discarded.
@@ -85,7 +85,7 @@ def context_of_foreign(data: bytes, table: ReplicaTable) -> CausalContext:
 
 
 def require_below(context: CausalContext, low: CausalContext) -> None:
-    """Checks that a row from a shard transfer has dots, and that none is above the sender's trim point `low`.
+    """Checks that a row from a shard transfer has dots, all in `low` (the dots trimmed from the sender's index).
 
     Raises:
         CodecError: the check failed. The row must be discarded.
@@ -144,7 +144,7 @@ def canonical_in(data: bytes) -> tuple[tuple[str, str], bytes | None]:
 
 
 def single_write_in(data: bytes) -> list[Any] | None:
-    """Returns a one-item list with a register's undecoded value, or None unless it has exactly one write.
+    """Returns the undecoded value in a register's row as a one-item list; None unless the row has exactly one write.
 
     Raises:
         CodecError: the row is malformed.

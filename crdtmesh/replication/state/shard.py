@@ -1,4 +1,4 @@
-"""Shard: the state machine for one part of a system's keys, with its entries, applied set and known set.
+"""Shard: the state machine for one part of a system's keys, with its entries and the dots that it has seen.
 
 The *applied set* (E) has the dots of the events whose effects are completely applied. The *known set* (C) is the causal
 context of the entries. The *trim point* (L) is a prefix of E for which the dot index no longer maps dots to entries.
@@ -69,12 +69,12 @@ NOTHING_READY: Final[Mapping[EntryName, Ready]] = MappingProxyType({})
 
 
 class Shard:
-    """Entries that share one sequence of dots, one applied set and one known set.
+    """Entries that share one sequence of dots, one causal context and one record of the applied events.
 
     Args:
         number: the shard's number within its system.
         table: the replica ids of its dots, usually shared by all shards of the system.
-        recent: records each change before it is made.
+        recent: the change history for diagnostics, which records each change before it is made.
         offloaded_rows: encodes the rows of large entries in a thread.
 
     Attributes:
@@ -141,7 +141,7 @@ class Shard:
     # --- local updates
 
     def update(self, entry: Entry, operations: Sequence[Operation], wall_ms: int) -> tuple[Event, Touched] | None:
-        """Applies operations to an entry. If it has an open snapshot, they are computed on that and applied to both.
+        """Applies operations to an entry. If a turn has a snapshot of it, they are computed on that and change both.
 
         Returns:
             The event and the parts of the entry that it changed, or None if no operation had an effect.
@@ -238,11 +238,12 @@ class Shard:
     def apply_event(
         self, event: Event, *, view: Snapshot | None = None, ready: Mapping[EntryName, Ready] = NOTHING_READY
     ) -> list[Change]:
-        """Joins an event from a peer, from the log or from an offloaded update. Complexity: O(event).
+        """Joins an event from a peer, from the log or from a worker thread. Complexity: O(event).
 
         Args:
             event: the event to join.
-            view: the open snapshot through which the event was made. It is not detached, so it sees the change.
+            view: the snapshot of the actor's turn that made the event. Unlike other snapshots, it is not isolated from
+                the change.
             ready: join results that a thread has precomputed, by entry name.
 
         Returns:
@@ -280,7 +281,7 @@ class Shard:
         must have checked that they are all applied here. `ready` has joins that a thread precomputed.
 
         Returns:
-            The entries that changed, and whether the applied set grew.
+            The entries that changed, and whether the states contained any event that was not applied yet.
 
         Raises:
             LimitExceeded: too many entries; nothing was changed.
@@ -326,7 +327,7 @@ class Shard:
         return touched
 
     def _learn(self, entry: Entry, context: CausalContext) -> None:
-        """Adds an entry's dots to the known set, and indexes the dots that are new."""
+        """Adds an entry's dots to the shard's causal context, and maps the new dots to the entry in the index."""
         known = self.known.bounds
         bounds = context.bounds
         for at in range(0, len(bounds), 2):
@@ -368,12 +369,12 @@ class Shard:
         """Atomically joins another replica's complete copy of this shard.
 
         Args:
-            offered: the sender's contexts.
+            offered: the dots that the sender knows, has applied and has trimmed from its index.
             states: the sender's entries that may differ from the local entries, or that have a dot which is unknown
                 here.
             is_sent: returns True if the sender sent the hash bucket of an entry name. An entry missing from `states` is
                 empty at the sender if its bucket was sent, and equal on both sides otherwise.
-            rows: further entries, as packed rows. They must be new here, and within the sender's trim point.
+            rows: further entries, still encoded. They must be new here, and all their dots must be in `offered.low`.
 
         Returns:
             The entries that changed, excluding those in `rows`.
@@ -439,7 +440,7 @@ class Shard:
         return changes
 
     def put_back(self, state: EntryState) -> Change:
-        """Overwrites the store of an entry to restore lost elements. This creates no event and adds no dots."""
+        """Overwrites an entry's state to restore elements that were lost here. Creates no event and adds no dots."""
         entry = self.entries.make(state.name, state.data_type)
         entry.detach()
         self._recent.forget(entry.key)
@@ -462,10 +463,10 @@ class Shard:
             changes.append((entry, touched))
 
     def trim(self, low: CausalContext) -> None:
-        """Trims old events from the dot index, and drops the empty entries that only these events referred to.
+        """Trims old events from the dot-to-entry index, and drops the empty entries that only they referred to.
 
         Args:
-            low: the new trim point, a prefix of the applied set for each replica id. A peer that lacks any of these
+            low: the dots to trim: for each replica id, a prefix of the applied events. A peer that lacks any of these
                 events needs a shard transfer from now on.
 
         Complexity: O(index).
@@ -500,12 +501,12 @@ class Shard:
     # --- queries
 
     def reaches(self, theirs: CausalContext) -> bool:
-        """Returns True if a peer with the applied set `theirs` has all trimmed events, so it can be repaired."""
+        """Returns True if a peer that has applied `theirs` lacks only indexed events, so it needs no shard transfer."""
         return self.low.issubset(theirs)
 
     @property
     def fingerprints(self) -> Fingerprints:
-        """The shard's bucket hashes. The first access costs O(entries) and starts tracking changes."""
+        """Hashes for comparing entries with a peer. The first access costs O(entries) and starts tracking changes."""
         if self._fingerprints is None:
             self._fingerprints = Fingerprints(self.table, self.entries, self.offloaded_rows)
         return self._fingerprints

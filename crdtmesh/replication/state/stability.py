@@ -1,9 +1,9 @@
-"""Causal stability: decides how far the dot index of a shard may be trimmed.
+"""Causal stability: decides how far a shard's index from dots to entries may be trimmed.
 
 Normally the index is trimmed up to the stability floor: the events that all members have applied, as shown by their
-vectors or by equal digests. The members are the system's voters, reachable or not, and all linked peers. If there are
-no voters, every peer that was linked in this run is a member. An unreachable member holds the floor back. This costs
-only index space, which is bounded by `index_runs_max` and `index_age_ns`.
+version vectors or by equal digests. The members are the system's voters, reachable or not, and all linked peers. If
+there are no voters, every peer that was linked since this process started is a member. An unreachable member holds the
+floor back. This costs only index space, which is bounded by `index_runs_max` and `index_age_ns`.
 
 A peer that lacks trimmed events gets a shard transfer (`transfer`), so a wrong floor costs bandwidth but never causes
 divergence. A voter that has never had a peer trims everything, because deleted and expired entries would otherwise stay
@@ -19,15 +19,15 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# When the index reaches its size or age limit, it is trimmed up to the oldest saved sample of the applied set. This
-# many samples are taken per limit, so each forced trim drops about an eighth of the index.
+# When the index reaches its size or age limit, it is trimmed up to the oldest saved sample of the set of applied
+# events. This many samples are taken per limit, so each forced trim drops about an eighth of the index.
 _SAMPLES = 8
 
 ShardName = tuple[str, int]
 
 
 class _Sample(NamedTuple):
-    """A sample of a shard's applied set, with its time and its number of events."""
+    """The events that a shard had applied at one time, and their number."""
 
     time_ns: int
     events: int
@@ -35,7 +35,7 @@ class _Sample(NamedTuple):
 
 
 class Trimmer:
-    """Trims the dot indexes: drops the events that all members (voters and linked peers) have applied.
+    """Trims each shard's dot-to-entry index of the events that all members (voters and linked peers) have applied.
 
     Attributes:
         next_ns: when `tick` next has work to do.
@@ -49,7 +49,7 @@ class Trimmer:
         self._options = options
         self._voters = voters
         self._node = node
-        # The peers that were linked in this run, and whether each link is up now.
+        # The peers that were linked since this process started, and whether each link is up now.
         self._seen: dict[str, bool] = {}
         self._reports: dict[ShardName, dict[str, CausalContext]] = {}
         self._copies: dict[ShardName, tuple[int, CausalContext]] = {}
@@ -66,11 +66,11 @@ class Trimmer:
             self._seen = {peer: True for peer, is_up in self._seen.items() if is_up}
 
     def reported(self, peer: str, shard: Shard, applied: CausalContext) -> None:
-        """Records a peer's applied set. The context is kept by reference, so it must not change."""
+        """Records which events of a shard a peer has applied. `applied` is kept by reference, so it must not change."""
         self._reports.setdefault((shard.system, shard.number), {})[peer] = applied
 
     def agreed(self, peer: str, shard: Shard) -> None:
-        """Records that a peer has the same applied set as this replica."""
+        """Records that a peer has applied the same events of a shard as this replica."""
         name = shard.system, shard.number
         copy = self._copies.get(name)
         if copy is None or copy[0] != shard.revision:
@@ -83,9 +83,9 @@ class Trimmer:
         return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
 
     def floor(self, shard: Shard) -> CausalContext:
-        """Returns the events that all members have applied, up to the first gap of each replica id.
+        """Returns the events that all members (voters and linked peers) have applied, up to each replica's first gap.
 
-        The result is empty until every member has reported its applied set.
+        The result is empty until every member has reported what it has applied.
         """
         members = self._members(shard.system)
         reports = self._reports.get((shard.system, shard.number), {})
@@ -109,7 +109,7 @@ class Trimmer:
     # --- trimming
 
     def tick(self, shards: Iterable[Shard], *, is_held: Callable[[Shard], bool], now_ns: int) -> list[Shard]:
-        """Trims the shards, if the interval has passed.
+        """Trims old events from the shards' indexes, if `trim_interval_ns` has passed.
 
         Args:
             shards: all shards of the replica.

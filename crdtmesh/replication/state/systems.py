@@ -1,4 +1,4 @@
-"""Systems and their shards, and the hash that assigns a key to a shard.
+"""Systems (namespaces of keys) and their shards, and the hash that assigns a key to a shard.
 
 The keys of a system are spread over a fixed number of shards, each with its own sequence of dots. The number of shards
 is a constant of the cluster. Every message and every shard row on disk carries it, and a mismatch is rejected. The
@@ -60,7 +60,8 @@ class SystemSummary(NamedTuple):
 def co_located(key: str) -> str:
     """Returns the part of a key that selects its shard: the text in its first braces, or else the whole key.
 
-    The suffix of a companion entry is ignored, so that it is in the same shard as its entry.
+    A suffix after a zero byte is ignored, so that a hidden entry (such as an expiry time) is in the same shard as the
+    entry that it belongs to.
     """
     key = key.partition("\0")[0]
     start = key.find("{")
@@ -72,7 +73,7 @@ def co_located(key: str) -> str:
 
 @lru_cache(maxsize=_REMEMBERED)
 def shard_number(key: str, shards: int) -> int:
-    """Returns the shard number of a key, which is the same on every node and in every run."""
+    """Returns the shard number of a key, which is the same on every node and after every restart."""
     digest = hashlib.blake2b(co_located(key).encode(), digest_size=8, person=_PERSON).digest()
     return int.from_bytes(digest, "big") % shards
 
@@ -162,17 +163,17 @@ class System:
 
 
 class Systems:
-    """All systems of a replica.
+    """All systems (namespaces of keys) of a replica.
 
     Args:
         options: the replica's options.
-        events: the queue of core events, through which the driver receives rows to encode in a thread.
+        events: the replica's output queue, through which large entries are passed to a thread for encoding.
 
     Attributes:
         shards: the number of shards per system.
         clock: the replica's hybrid clock; `renew` replaces it.
         document_bytes_max: the size limit of a Yjs document.
-        recent: the recent changes of all entries.
+        recent: the in-memory change history of all entries.
         offloaded_rows: encodes the rows of large entries in a thread.
     """
 
@@ -243,7 +244,7 @@ class Systems:
         return None if found is None else found.find(shard_number(key.key, self.shards))
 
     def entry(self, key: EntryKey) -> Entry | None:
-        """Returns the entry of a key, even if it is empty or hidden; None if it does not exist."""
+        """Returns the entry of a key, even if it is empty or expired; None if it does not exist."""
         shard = self.find_for(key)
         return None if shard is None else shard.entries.find(key[1:])
 
@@ -259,7 +260,7 @@ class Systems:
         return None if entry is None or entry.is_hidden else entry
 
     def entries(self, system: str, prefix: str, after: tuple[str, str]) -> Iterator[Entry]:
-        """Yields the entries with a key prefix, except empty, expired and companion entries; see `Replica.entries`."""
+        """Yields the entries with a key prefix, except empty, expired and internal entries; see `Replica.entries`."""
         shards = self._systems.get(system) or ()
         found = merge(*(shard.entries.sorted(prefix, after) for shard in shards), key=lambda entry: entry.name)
         for entry in found:
@@ -267,7 +268,7 @@ class Systems:
                 yield entry
 
     def keys(self, system: str, prefix: str, type_name: str) -> Iterator[EntryKey]:
-        """Yields the keys with a prefix in order, except those of empty and companion entries. Decodes no entries."""
+        """Yields the keys with a prefix in order, except those of empty and internal entries. Decodes no entries."""
         found = merge(*(shard.entries.live_names(prefix, type_name) for shard in self._systems.get(system) or ()))
         for name in found:
             if SEPARATOR not in name.key:
@@ -307,7 +308,7 @@ class Systems:
         yield hashed.digest()
 
     def draft(self, system: str) -> System:
-        """Returns the system with this name, or a new draft system that is not registered until `keep`.
+        """Returns the system with this name, or a new system that is not registered until `keep` is called.
 
         Raises:
             LimitExceeded: the name is empty or too long.
@@ -356,7 +357,7 @@ class Systems:
             )
 
     def names_for_digest(self, turn: int) -> list[str]:
-        """Returns the systems to list in a DIGEST. If there are too many, systems with entries have priority.
+        """Returns the systems to list in an anti-entropy digest. If there are too many, those with entries come first.
 
         Args:
             turn: the number of digests sent so far, used to rotate through the empty systems.
@@ -370,7 +371,7 @@ class Systems:
         return sorted([*used, *(others[start:] + others[:start])[: SYSTEMS_MAX - len(used)]])
 
     def _is_used(self, system: str) -> bool:
-        """Returns True if a system has a non-empty entry that is not a companion entry."""
+        """Returns True if a system has a non-empty entry other than internal entries such as expiry times."""
         return any(
             SEPARATOR not in name.key and not shard.entries.is_bottom(number)
             for shard in self._systems.get(system) or ()
@@ -425,7 +426,7 @@ def require_replica_id(replica_id: bytes) -> None:
 
 
 def require_name(key: EntryKey) -> None:
-    """Validates the system and key of an entry. The suffix of a companion entry does not count toward the limit.
+    """Validates the system and key of an entry. An internal suffix (after `SEPARATOR`) does not count toward the limit.
 
     Raises:
         LimitExceeded: the system or the key is empty or too long.

@@ -27,7 +27,7 @@ def type_of(name: str) -> AnyType:
 
 
 def write_store(writer: Writer, data_type: AnyType, store: Any) -> None:
-    """Writes a store. Its context must have been written first."""
+    """Writes a CRDT's dot store. Its causal context must have been written first."""
     if registry.is_built_in(data_type.name):
         data_type.encode(store, writer)
         return
@@ -38,7 +38,7 @@ def write_store(writer: Writer, data_type: AnyType, store: Any) -> None:
 
 
 def read_store(reader: Reader, data_type: AnyType) -> Any:
-    """Reads a store. Its context must have been read first.
+    """Reads a CRDT's dot store. Its causal context must have been read first.
 
     Raises:
         CodecError: the items are not a store of this type.
@@ -64,7 +64,7 @@ def canonical(data_type: AnyType, store: Any, table: ReplicaTable) -> bytes:
 
 
 def encoded(data_type: AnyType, store: Any, context: CausalContext) -> bytes:
-    """Encodes a context followed by a store."""
+    """Encodes a causal context followed by a CRDT's dot store."""
     writer = Writer(context.table)
     writer.context(context)
     write_store(writer, data_type, store)
