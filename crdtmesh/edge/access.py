@@ -58,7 +58,7 @@ class Principal:
 
     @property
     def judged_as(self) -> str:
-        """The name that policies are matched against. A ticket grants no more than its issuer may do."""
+        """The name that policies are matched against. An access ticket is matched as its issuer."""
         return self.name if self.ticket is not None else str(self)
 
 
@@ -85,7 +85,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/RetryCalls": _OPERATORS,
     "crdtmesh.v1.Actors/DropCalls": _OPERATORS,
     "crdtmesh.v1.Actors/Schedule": _OPERATORS,
-    # These two methods also check that the caller may call the action of the job or call.
+    # These two methods also check that the caller may call the action that the job or durable call targets.
     "crdtmesh.v1.Actors/Job": _CLIENTS,
     "crdtmesh.v1.Actors/CancelCall": _CLIENTS,
     "crdtmesh.v1.Actors/Invoke": _CLIENTS,
@@ -103,7 +103,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/Delete": _OPERATORS,
     "crdtmesh.v1.Actors/Register": _HOSTS,
     "crdtmesh.v1.ActorHost/Connect": _HOSTS,
-    # Open only issues a key. The call that uses the shortcut is authorized by gRPC as usual.
+    # `Open` only issues a key for the local Unix socket. The call that uses the socket is authorized by gRPC as usual.
     "crdtmesh.v1.Shortcuts/Open": _READERS,
     # Each call on this stream is checked separately.
     "crdtmesh.v1.Multiplex/Unary": _READERS,
@@ -373,7 +373,7 @@ class Access:
         budget = self._budgets.get(principal)
         if budget is None:
             if len(self._budgets) >= BUDGETS_MAX:
-                self._budgets.clear()  # only certificates can be this numerous; every budget restarts full
+                self._budgets.clear()  # only certificate holders can be this many; all rate limits restart
             budget = self._budgets[principal] = _Budget(now_s, self._rate_max)
         return budget.spend(now_s, self._rate_max)
 

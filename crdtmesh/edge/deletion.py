@@ -24,7 +24,7 @@ from crdtmesh.runtime.state.history.offsets import PLACE_TYPE, PLACES_MARK
 from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, tail_in
 from crdtmesh.runtime.state.history.rows import ROWS_MARK
 
-# Offsets and rows that are removed in one loop iteration and share one commit.
+# How many of a projection's offsets and view rows are removed in one loop iteration and one commit.
 _REMOVED_AT_ONCE: Final = 128
 
 
@@ -61,16 +61,19 @@ class Removal:
         return found
 
     async def reset_projection(self, actor: ActorAddress) -> CallFailure | None:
-        """Deletes a projection's state, offsets, rows and gaps. Its subscriptions and timers stay."""
+        """Deletes a projection's state, offsets, view rows and record of missed events.
+
+        Its subscriptions and timers stay.
+        """
         found = await self._remove_state(actor, is_projection=True)
         return found if isinstance(found, CallFailure) else None
 
     async def _remove_state(self, actor: ActorAddress, *, is_projection: bool) -> bool | CallFailure:
         replica = self._engine.replica
         state = EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
-        if last := tail_in(replica, state).last:  # now, while the events can still be read
+        if last := tail_in(replica, state).last:  # read before the history is removed
             self._engine.woken().projections.gaps.events_lost(EventsLost(state, last, True))
-        # These are listed first, because the projection starts to write new ones as soon as its state is gone.
+        # List the offsets and view rows first, because the projection writes new ones as soon as its state is gone.
         obsolete = self._offsets_and_rows(state) if is_projection else []
         # The state is removed after its history, because a retry needs the state to find the history's entries.
         gaps = [] if replica.read(gaps_key(actor)) is None else [gaps_key(actor)]

@@ -26,7 +26,8 @@ from crdtmesh.wire.payloads import is_json
 
 # The metadata key with which Spawn sets a call's timeout, in milliseconds.
 TIMEOUT_METADATA: Final = "request-timeout"
-# The runtime applies a lower limit. This one avoids converting thousands of digits to a number.
+# Cap on a parsed timeout; the runtime applies a lower limit. This cap avoids converting thousands of digits to a
+# number.
 TIMEOUT_MS_MAX: Final = 2**31
 # A revision is a 63-bit number, which has at most 19 digits.
 REVISION_DIGITS_MAX: Final = 19

@@ -37,7 +37,8 @@ Linked = Callable[[], Collection[str]]
 _LOG: Final = logging.getLogger(__name__)
 
 DEPARTURE_TIMEOUT_S: Final = 5.0
-# Polling interval during a handover. The next repair brings a peer its missing events within a second.
+# Polling interval while a departing node waits for a peer to catch up. Anti-entropy brings a peer its missing events
+# within a second.
 REPAIR_PERIOD_S: Final = 0.1
 
 # How long an unlinked peer that lacks many events may show no progress. A joining node receives one shard at a time,
@@ -46,8 +47,8 @@ SHARD_TIMEOUT_S: Final = 20.0
 # Under constant writes, this many events may be in flight between nodes, so such a lag is no reason for a long wait.
 EVENTS_IN_FLIGHT_MAX: Final = 1_000
 
-# How long a handover over a live link may show no progress. Progress is counted in whole events, and a single event
-# of 3 MiB takes 25 s at 1 Mbit/s.
+# How long a departing node's state transfer over a live link may show no progress. Progress is counted in whole events,
+# and a single event of 3 MiB takes 25 s at 1 Mbit/s.
 LINKED_STALL_S_MAX: Final = 60.0
 # How long a linked peer has for its first response. Requests travel by UDP, and each attempt takes up to a second.
 LINKED_RESPONSE_TIMEOUT_S: Final = 5.0
@@ -157,7 +158,7 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
     staying = [peer for peer in peers if peer in voters.of(MESH_SYSTEM)]
     try:
         async with asyncio.timeout(DEPARTURE_TIMEOUT_S):
-            # A repair emits no event to wait for.
+            # Poll, because nothing signals that anti-entropy has brought a peer up to date.
             while staying and not set(staying) - engine.replica.lagging:  # noqa: ASYNC110
                 await asyncio.sleep(REPAIR_PERIOD_S)
             found = await first_answer(engine, [peer for peer in staying if peer not in engine.replica.lagging], key)
@@ -187,7 +188,7 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
         raise MajorityMissing(views.removal_refused(name, majority, removals.awaited_for(name))) from None
     membership.remove(name)
-    if not membership.is_present(name):  # clear its announcement, so that no feature waits for its upgrade
+    if not membership.is_present(name):  # clear its version record, so that no feature waits for its upgrade
         with contextlib.suppress(ReplicationError):
             engine.replica.update(entry_key(name), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())
     await engine.committed()

@@ -17,7 +17,7 @@ from crdtmesh.runtime.turns.results import Cause
 
 COUNT_DEFAULT: Final = 100
 
-# Hex digits shown of a replica id whose node is unknown. They are enough to distinguish two runs.
+# Hex digits shown of a replica id whose node is unknown. They are enough to distinguish two processes.
 _RUN_DIGITS: Final = 8
 
 
@@ -56,7 +56,7 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
 def _runs(replica: Replica) -> dict[bytes, str]:
     """Returns node names by replica id.
 
-    Only a node itself writes its announcement, so the entry's writer is that node.
+    They come from the entries in which nodes announce their actors, because each node writes only its own entry.
     """
     found = {}
     for key in filter(is_entry_key, replica.keys(MESH_SYSTEM)):

@@ -91,7 +91,7 @@ class Node:
     Args:
         config: the validated settings.
         awaits_host: a host is about to connect, so calls to unknown actors wait for it.
-        cuts: the injected partitions of a trial node.
+        cuts: the simulated network partitions of a node in a local trial cluster.
 
     Attributes:
         start_id: 16 random bytes, new for each run.
@@ -158,8 +158,8 @@ class Node:
     async def stop(self) -> None:
         """Drains and closes. Takes a few seconds, unless this node's state is still being handed over.
 
-        A `leave` in progress is finished first, because Kubernetes sends SIGTERM as soon as its hook stops waiting.
-        A non-voter hands over at every stop, because nothing guarantees that it is ever started again.
+        A `leave` in progress is finished first, because Kubernetes sends SIGTERM as soon as its hook stops waiting. A
+        non-voter transfers its state to a peer at every stop, because nothing guarantees that it is ever started again.
         """
         async with self._leaving:
             await self.drain()
@@ -395,7 +395,7 @@ class Node:
             # In a thread: closing waits for the last commit, which reports back to this loop.
             await asyncio.to_thread(storage.close)
             error = storage.store.failure
-            if error and not (self._phase.is_read_only or self.failure):  # no call was left to report it to
+            if error and not (self._phase.is_read_only or self.failure):  # no caller has seen this failure
                 logs.event(_LOG, logging.ERROR, "storage.failed", reason=str(error))
                 self.failure = _LAST_WRITE_REFUSED.format(error)
 

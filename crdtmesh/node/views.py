@@ -27,9 +27,9 @@ from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
 EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
-"""A linked peer responds within a round trip and a commit."""
+"""Timeout for a peer's part of `state explain`. A linked peer responds within a round trip and a commit."""
 
-# Share of the file descriptor limit at which `status` warns. At the limit itself, it could no longer be called.
+# Share of the file descriptor limit at which `status` warns. At the limit, `status` could no longer connect.
 DESCRIPTORS_SHARE_MAX: Final = 0.9
 
 _HOUR_MS: Final = 3_600_000
@@ -96,7 +96,7 @@ def reached(engine: Engine, node: str) -> set[str]:
 
 
 def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
-    """Returns the voters and how many of them may fail. `present` is the result of `reached`."""
+    """Returns the voters and how many of them may fail. `present` are this node and the voters with a link."""
     listed = replica.voter_list()
     return MajorityStatus(
         list=f"{listed.configuration_id:08x}" if listed.voters else "",

@@ -1,4 +1,4 @@
-"""The durable work of the mesh as one node sees it, for `status`, the gauges and the warnings."""
+"""The mesh's jobs, durable calls and durable messages as one node sees them, for `status`, gauges and warnings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from crdtmesh.runtime.runtime import Runtime
 from crdtmesh.runtime.work_counts import Lag, WorkCount
 
 ROWS_MAX: Final = 100
-"""Maximum number of rows per table that name an actor. It bounds the size of a status and the series of each gauge."""
+"""Maximum number of per-actor rows in each `status` table of jobs, calls and messages.
+
+It bounds the size of a status and the series of each gauge.
+"""
 
 STUCK_S: Final = 300.0
 """Work that has been due for this long while none of it runs is stuck. A restart or a deployment takes less."""
@@ -32,7 +35,10 @@ Row = TypeVar("Row", WorkRow, LagRow)
 
 
 def work_of(runtime: Runtime, *, wall_ms: int) -> Work:
-    """Collects the counts. Complexity: O(actions and subscribers with work), regardless of how much work they have."""
+    """Counts jobs, durable calls and durable messages.
+
+    Complexity: O(actions and subscribers with work), regardless of how much work they have.
+    """
     counts = [*runtime.calls.counts(), *runtime.jobs.counts()]
     gaps = [Lag(gap.actor, gap.source, gap.missed, problem=gap.latest) for gap in runtime.projections.gaps.totals()]
     return summarize(counts, runtime.consumer_lags(), runtime.projection_lags(), gaps, wall_ms=wall_ms)

@@ -273,7 +273,7 @@ _REFUSAL_CHARS_MAX: Final = 1_024
 
 
 def _written(reason: str, values: Mapping[str, Any]) -> str:
-    """Serializes the reason and values of a refusal."""
+    """Serializes the reason and values of a `Refused` error."""
     if not reason:
         raise ValueError("Refused: expected a reason such as 'sold_out', got an empty string")
     for name, value in values.items():

@@ -79,7 +79,7 @@ class EntryUpdate:
         key: the entry's key.
         type_name: "ORSet", "PNCounter", ...
         operations: one, or several in order.
-        parent: the template, when it is the state of an instance.
+        parent: the actor template, if the entry is the state of one of its instances.
     """
 
     key: str
@@ -113,7 +113,7 @@ class StateMethods(OfBoth[Mode]):
             system: the actor system.
             key: the entry's key.
             type_name: may be omitted if the key has only one type and the level is `local`.
-            parent: the template, when it is the state of an instance.
+            parent: the actor template, if the entry is the state of one of its instances.
             read: the consistency level: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all". The
                 replicas that are read are also repaired. None reads the local replica.
             session: the result includes all changes that this session has seen or made.
@@ -189,7 +189,7 @@ class StateMethods(OfBoth[Mode]):
             key: the entry's key.
             type_name: "ORSet", "PNCounter", ...
             operations: such as `Operation("add", ("milk",))`; several become one event.
-            parent: the template, when it is the state of an instance.
+            parent: the actor template, if the entry is the state of one of its instances.
             write: the consistency level: "local", "to(n)", "majority", "majority(min_cap=n,extra=n)" or "all". The
                 default is the level that the entry's actor declares, or else "local".
             session: later reads in this session see this update, on any node.
@@ -241,7 +241,7 @@ class StateMethods(OfBoth[Mode]):
             key: the entry's key. It holds an `LWWRegister`, and from now on `update` needs a majority too.
             expected: None means that the entry does not exist, was deleted or has expired.
             value: None removes the current value.
-            parent: the template, when it is the state of an instance.
+            parent: the actor template, if the entry is the state of one of its instances.
             options: see `SwapOptions`: `operation_id`, `ttl`, `session`, `timeout`.
 
         Raises:
@@ -276,7 +276,7 @@ class StateMethods(OfBoth[Mode]):
             system: the actor system.
             key: the entry's key, which can be reused immediately.
             type_name: may be left out when only one type exists under the key.
-            parent: the template, when it is the state of an instance.
+            parent: the actor template, if the entry is the state of one of its instances.
             write: as in `update`.
             session: later reads in this session see the deletion, on any node.
             timeout: in seconds; the client's default if None.
@@ -444,7 +444,7 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
     ttl: float | None = None,
     without_value: bool | None = None,
 ) -> bytes:
-    """Serializes the prefix that is common to all requests of this kind for one entry and one set of options."""
+    """Serializes the request fields that name an entry and the options, so that later requests can reuse them."""
     number, options = level_of(level)
     more = {} if without_value is None else {"ttl_ms": ttl_ms(ttl), "without_value": without_value}
     name = _key(system, entry_key(key, parent), type_name)

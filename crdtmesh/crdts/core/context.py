@@ -156,7 +156,7 @@ class CausalContext:
         """Adds all dots of another context.
 
         Complexity, for n intervals here and k in `other`: O(log n) for a dot that directly follows its replica's
-        greatest dot, O(k log n) plus list insertions for k <= 8, and O(n + k) otherwise.
+        greatest dot, O(k log n) plus list insertions for k <= 8, and O((n + k) log(n + k)) otherwise.
 
         Raises:
             ReplicaTableMismatch: the other context belongs to another replica table. Nothing was added.

@@ -35,7 +35,10 @@ the 28 levels of a value, even inside four nested maps (`map_or`).
 """
 
 KEY_BYTES_MAX: Final = 4096
-"""Maximum size of a key in canonical bytes. A fact with 16 such keys or positions still fits in a 256 KiB frame."""
+"""Maximum size of an object key in canonical bytes.
+
+A write whose path has 16 such keys still fits in a peer link's 256 KiB payload.
+"""
 
 POSITIONS_BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum total size of the decoded positions in a message.

@@ -17,7 +17,10 @@ class TypedMap(NestedType):
 
     inner: ClassVar[DataType[Any]]
     updates: ClassVar[Mapping[str, str]]
-    """Maps each operation of the map to the nested type's operation, which receives the arguments after the key."""
+    """For each operation that is forwarded to a key's value, the nested type's operation.
+
+    It receives the arguments after the key.
+    """
 
     def type_of(self, entry: bytes) -> DataType[Any]:
         """Returns the nested type. Rejects a key that is not a string."""

@@ -294,7 +294,10 @@ class YDocument:
         return store, WHOLE if store.absorb(context, delta) else ()
 
     def mutate(self, store: Updates, operation: Operation, mutation: Mutation) -> Delta[Updates] | None:
-        """Returns the delta of an operation, or None for merging a known update or clearing an empty document."""
+        """Returns the delta of an operation.
+
+        Returns None for merging a known update, clearing an empty document, or a `rewrite` that would save too little.
+        """
         require_operation(self.name, operation, self.operations)
         if operation.name == "merge":
             data, update = _read(operation)

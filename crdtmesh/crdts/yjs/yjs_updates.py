@@ -58,7 +58,7 @@ class Block(NamedTuple):
         left: the item that the block was inserted after.
         right: the item that the block was inserted before.
         parent: the encoded parent. Empty if the block has a neighbour, whose parent it shares.
-        item: the parent's item, if `parent` is given and is not a root.
+        item: the id of the item that contains the parent type; None if the parent is a root type or `parent` is empty.
         content: the encoded content, without a length prefix for the `SLICED` kinds.
     """
 

@@ -83,6 +83,6 @@ def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wal
 def templates_of(register_ref: str, parent: str) -> tuple[str, ...]:
     """Returns the names of the templates to look for.
 
-    One SDK puts the instance's own name into `register_ref`, and the template's into the id's parent.
+    One of Spawn's SDKs puts the instance's own name into `register_ref`, and the template's into the id's parent.
     """
     return tuple(dict.fromkeys(name for name in (register_ref, parent) if name))

@@ -36,7 +36,7 @@ from crdtmesh.wire.tags import (
     WRITE_TAG,
 )
 
-# SDKs recognise success by this word.
+# Spawn's SDKs recognise a successful registration by this status message.
 ACCEPTED: Final = "Accepted"
 _PLACEMENTS: Final = ("owner", "available")
 
@@ -120,7 +120,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
     # A timer's `seconds` field holds milliseconds. A timer's action can also be called by its name.
     actions = {action.name for action in actor.actions} | {timer.action.name for timer in actor.timer_actions}
     state = actor.state
-    # The parent of an id is ignored at registration, because one SDK puts a template's own name there.
+    # The parent of an id is ignored at registration, because one of Spawn's SDKs puts a template's own name there.
     return ActorDefinition(
         address=ActorAddress(actor.id.system or system, actor.id.name or name),
         kind=_kind(name, settings.kind),

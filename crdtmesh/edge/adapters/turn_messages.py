@@ -201,7 +201,7 @@ def _is_value(data: bytes, state: StateUpdate) -> bool:
 
 
 def workflow_from(workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int) -> Workflow | None:
-    """Returns the workflow that follows a turn; None for an empty message, which most SDKs always send.
+    """Returns the effects that a turn requests (Spawn's `Workflow`); None for the empty message that most SDKs send.
 
     Args:
         system: the actor system of actors that name none.

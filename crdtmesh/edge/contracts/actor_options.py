@@ -1,4 +1,4 @@
-"""Service options in a contract, which supply actor settings that released SDKs omit from a registration.
+"""Service options in a user's `.proto` file, with actor settings that Spawn's SDKs omit from a registration.
 
 service Sales {
 option (spawn.actors.actor) = {
@@ -20,7 +20,7 @@ OptionOf = Callable[[str], Any]
 
 
 def with_options(request: RegistrationRequest, option_of: OptionOf) -> RegistrationRequest:
-    """Returns a copy of a registration with the contract's projection and source options applied."""
+    """Returns a copy of a registration with the projection options from the user's `.proto` files applied."""
     merged = RegistrationRequest()
     merged.CopyFrom(request)
     for name, actor in merged.actor_system.registry.actors.items():

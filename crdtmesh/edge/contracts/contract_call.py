@@ -1,4 +1,4 @@
-"""One call of a contract: the headers for its action, and the headers, trailers and status that the action sets."""
+"""One call of a user's `.proto` service: its request headers, and the headers, trailers and status of its response."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ class ContractCall:
         return item
 
     def failed(self, item: actors_pb2.StreamItem) -> CallFailure | None:
-        """Records the error status of an item and returns it as a failure. Returns None if the item has none."""
+        """Records the gRPC error status in an action's response, and returns it as a failure; None if it has none."""
         if not item.HasField("status"):
             return None
         self.status = item.status
@@ -124,7 +124,7 @@ class ContractCall:
         return CallFailure(0, ErrorCode.HANDLER_ERROR, outcome, item.status.message)
 
     def refused(self, failure: CallFailure, system: str) -> None:
-        """Sets the call's status from an action's refusal, with the reason and values in the details."""
+        """Sets the call's status from an action's `Refused` error, with the reason and values in the details."""
         refusal = json.loads(failure.refusal)
         info = actors_pb2.RefusalInfo(reason=_text(refusal["reason"]), domain=system)
         for name, value in refusal["values"].items():

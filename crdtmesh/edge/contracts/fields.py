@@ -11,7 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 GOOGLES: Final = "google.protobuf."
 """The package of the well-known types, which have a special JSON form, mostly a string."""
 
-# The spellings that Go, and therefore its gateways, accept. Case is ignored, because Python clients send `True`.
+# The spellings of booleans that Go's gRPC gateways accept. Case is ignored, because Python clients send `True`.
 _BOOLEANS: Final = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 
 

@@ -176,7 +176,7 @@ def _singular(collection: str) -> str:
 
 
 def _bound(binding: Binding, parameters: Iterable[dict[str, Any]], verb: str, schemas: _Schemas) -> dict[str, Any]:
-    """The operation of one binding of a method."""
+    """Returns the OpenAPI operation for one HTTP binding of a method."""
     method = binding.method
     operation = _operation(method, f"{method.full_name}.{verb}.{binding.template.text}")
     operation["parameters"] = list(parameters)

@@ -94,7 +94,7 @@ class Contracts:
 
     @classmethod
     async def read(cls, config: NodeConfig, engine: Engine, api: SpawnApi, schemas: ActionSchemas) -> Contracts | None:
-        """The contracts of the files that the settings name; None if they name none.
+        """Loads the services of the `.proto` files that the settings name; None if they name none.
 
         Raises:
             ConfigError: the files can't be read.
@@ -197,7 +197,7 @@ class Contracts:
             return await self._ask(method, request, call, timeout_ms=left_ms, stream=stream)
 
         actor, kind = method.containing_service.name, method.input_type
-        # A template cannot be called before the first request, because that request names the instance.
+        # An actor template cannot be called before the first request, which names the instance.
         is_early = not self.transcoding.actor_id(kind) and self._schemas.reads_requests(
             self._system, actor, method.name
         )
@@ -213,7 +213,7 @@ class Contracts:
         timeout_ms: int,
         stream: str = "",
     ) -> Answer:
-        """Calls the action once. For an UNNAMED actor, the message names the instance.
+        """Calls the action once. For an actor template, the message names the instance.
 
         Args:
             message: a request, or None if there is none to pass.
@@ -256,9 +256,9 @@ class Contracts:
         return Answer(failure=reply)
 
     def translate(self, actor: ActorAddress, action: str, type_url: str, payload: bytes) -> tuple[str, bytes]:
-        """Converts a JSON payload to the input message that the contract declares for the action.
+        """Converts a JSON payload to the input message that the user's `.proto` file declares for the action.
 
-        Other payloads are returned unchanged, and so is JSON for an action without a contract.
+        Other payloads are returned unchanged, and so is JSON for an action that no file declares.
 
         Raises:
             ValueError: the JSON does not fit the message.

@@ -24,7 +24,8 @@ from crdtmesh.runtime.errors import Outcome
 from crdtmesh.wire.payloads import is_nothing
 
 AHEAD_MAX: Final = 16
-# A slower answer probably waited for an event. Prefetching more would then only fill the actor's mailbox.
+# More responses are prefetched while they arrive within this time. A slower response probably waited for an event, and
+# prefetching more would then only fill the actor's mailbox.
 QUICK_S: Final = 0.01
 
 _closing: Final[set[asyncio.Future[Answer]]] = set()
@@ -81,7 +82,8 @@ async def _early(ask: Ask, requests: AsyncIterator[Message], call: ContractCall)
         if may_come or first.result() is None:
             async with contextlib.aclosing(_answers(ask, None, requests, call)) as found:
                 async for answer in found:
-                    # A host of the previous release needs a first request and has done nothing. Start again with one.
+                    # An older host cannot start a call without a request, and has done nothing. Start again with the
+                    # first request.
                     if may_come and _is_untouched(answer) and call.status is None:
                         break
                     yield answer
@@ -174,6 +176,6 @@ def _is_untouched(answer: Answer) -> bool:
 
 
 def _later(answer: Answer) -> Answer:
-    """Marks the failure of a later answer as `unknown`, because the changes of earlier steps remain."""
+    """Sets the outcome of a failure in mid-stream to `unknown`, because the stream's earlier changes remain."""
     failure = answer.failure
     return answer if failure is None else answer._replace(failure=failure._replace(outcome=Outcome.UNKNOWN))

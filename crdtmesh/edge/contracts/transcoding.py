@@ -65,7 +65,7 @@ OWN_PATHS: Final = {
     "/health/readiness": "GET",
     "/metrics": "GET",
 }
-"""The node's own paths and the HTTP method of each. Contracts never receive these requests."""
+"""The node's own paths and the HTTP method of each. Users' services never receive these requests."""
 
 
 class Unreadable(ValueError):
@@ -182,7 +182,7 @@ class Transcoding:
         return {binding.verb for binding in self.bindings if binding.template.match(path) is not None}
 
     def actor_id(self, kind: Descriptor) -> str:
-        """Returns the field of a message that names the instance; empty if there is none. The result is cached."""
+        """Returns the message field that names the actor instance; empty if there is none. The result is cached."""
         name = kind.full_name
         found = self._actor_ids.get(name)
         if found is None:
@@ -224,7 +224,7 @@ class Transcoding:
         try:
             return MessageToDict(message, descriptor_pool=self.pool)
         except _REFUSALS:
-            if message.type_url == ERROR_INFO:  # the detail of a refusal, which contracts need not declare
+            if message.type_url == ERROR_INFO:  # the detail of a `Refused`, which users' files need not declare
                 info = actors_pb2.RefusalInfo.FromString(message.value)
                 return {"@type": ERROR_INFO, **MessageToDict(info)}
             return {"@type": message.type_url, "value": base64.b64encode(message.value).decode()}

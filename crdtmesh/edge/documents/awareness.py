@@ -12,10 +12,13 @@ from typing import Any, Final, NamedTuple, NoReturn
 from crdtmesh.edge.documents.encoding import Reader, pack_number, pack_text
 
 GONE: Final = "null"
-"""The state of a client that has left."""
+"""The presence state of a client that has left."""
 
 STATE_CHARS_MAX: Final = 16 * 1024
-"""The size limit of a state. A name, a colour and a selection take about 300 characters; a small avatar also fits."""
+"""The size limit of a presence state.
+
+A name, a colour and a selection take about 300 characters; a small avatar also fits.
+"""
 
 
 class ClientState(NamedTuple):
@@ -33,10 +36,10 @@ class ClientState(NamedTuple):
 
 
 def read_states(update: bytes, on_left_out: Callable[[str], object] | None = None) -> list[ClientState]:
-    """Parses the states that a provider sent, and drops those that are invalid or too large.
+    """Parses the presence states that a Yjs client sent, and drops those that are invalid or too large.
 
     Args:
-        update: the provider's awareness update.
+        update: the client's awareness update.
         on_left_out: called with the reason for each dropped state. The sender stays connected, because its edits matter
             more than its presence.
 
@@ -67,7 +70,7 @@ def pack_state(state: ClientState) -> bytes:
 
 
 def _fault(text: str) -> str:
-    """Returns why a state must not be sent to other providers; empty if it is valid."""
+    """Returns why a presence state must not be sent to other editors; empty if it is valid."""
     if text == GONE:
         return ""
     if len(text) > STATE_CHARS_MAX:

@@ -31,8 +31,9 @@ QUEUED_BYTES_MAX: Final = 16 << 20
 # The number of messages that are processed before yielding to the event loop.
 _BUSY_MAX: Final = 16
 
-# A dead connection is detected within two intervals, so its editor disappears on all nodes within 30 s. Providers also
-# consider a node dead after 30 s without a message, and they cannot see WebSocket pings.
+# Interval of pings and keepalives. A dead connection is detected within two intervals, so its editor disappears on all
+# nodes within 30 s. Yjs clients also consider a node dead after 30 s without a message, and they cannot see WebSocket
+# pings.
 KEEPALIVE_INTERVAL_S: Final = 12.0
 
 # How long a client has to read the remaining messages after a close frame was queued.
@@ -41,7 +42,7 @@ CLOSE_TIMEOUT_S: Final = 5.0
 _NO_TEXT: Final = 1003
 INTERNAL_ERROR: Final = 1011
 TRY_AGAIN: Final = 1013
-"""Close code after which a provider reconnects, and both sides synchronize again."""
+"""Close code after which a Yjs client reconnects, and both sides synchronize again."""
 
 _PING: Final = frame_of(b"", PING)
 

@@ -22,7 +22,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.errors import RuntimeRefusal
 from crdtmesh.runtime.messages import CallerId, ChannelMessage
 
-# Each open document uses one of the node's watches, and other clients need watches too.
+# Each open document takes one of the node's limited watches (change subscriptions), and other clients need watches too.
 DOCUMENTS_MAX: Final = 512
 
 # How often presence changes are sent. People perceive this delay as instant.
@@ -60,7 +60,7 @@ class Documents:
         self._sweeping: asyncio.TimerHandle | None = None
 
     async def join(self, name: Name, participant: Participant) -> OpenDocument:
-        """Adds a participant to a document, and waits until the document is loaded.
+        """Adds an editor to a document, and waits until the document is loaded.
 
         Raises:
             NotOpened: too many documents are open, or this one cannot be read.
@@ -85,12 +85,12 @@ class Documents:
         return document
 
     def leave(self, document: OpenDocument, participant: Participant) -> None:
-        """Removes a participant from a document."""
+        """Removes an editor from a document."""
         document.leave(participant)
         self._tell_soon()
 
     def take_presence(self, document: OpenDocument, participant: Participant, update: bytes) -> None:
-        """Applies a provider's presence update.
+        """Applies an editor's presence update (cursor, name and so on).
 
         Raises:
             Malformed: the update can't be read.

@@ -10,7 +10,8 @@ import hashlib
 from collections import OrderedDict
 from typing import Final
 
-# An echo arrives within seconds, and this covers several seconds of a busy document.
+# How many sent updates are remembered. A client that echoes an update does so within seconds, and this covers several
+# seconds of a busy document.
 REMEMBERED_MAX: Final = 1_024
 
 _SHORT: Final = 64

@@ -35,7 +35,7 @@ HOCUSPOCUS: Final = "/mesh/hocuspocus"
 # An editor holds its connection while its web page is open. The server's remaining connections are left for SDKs.
 SOCKETS_MAX: Final = 512
 
-# A Hocuspocus provider presents its ticket only after the handshake. Until then, each connection can make the node
+# A Hocuspocus client presents its access ticket only after the handshake. Until then, each connection can make the node
 # buffer a message of the maximum size.
 UNAUTHENTICATED_MAX: Final = 64
 
@@ -97,7 +97,7 @@ class EditorEndpoint:
         return handshake
 
     def _refusal(self, authorizer: DocumentAuthorizer, name: Name | None) -> web.Response | None:
-        """Returns an HTTP error if the handshake itself is refused, or else None. Providers back off after it."""
+        """Returns an HTTP error if the handshake itself is refused, or else None. Yjs clients back off after it."""
         unauthenticated = 0 if name is not None else sum(each.is_unauthenticated for each in self._sessions)
         if len(self._sessions) >= SOCKETS_MAX or unauthenticated >= UNAUTHENTICATED_MAX:
             words = "too many editors are connected to this node; ask another one"

@@ -35,28 +35,28 @@ _PINGS: Final = (b"\x09", b"\x0a")
 
 @dataclass(frozen=True, slots=True)
 class SyncRequest:
-    """A provider wants the changes that a document of this state vector lacks."""
+    """A Yjs client wants the changes that a document of this state vector lacks."""
 
     state_vector: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A provider has changed the document, or answers with the changes that the node lacked."""
+    """A Yjs client has changed the document, or answers with the changes that the node lacked."""
 
     update: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Presence:
-    """The states of clients, as the provider knows them; see `awareness`."""
+    """The presence states (cursors, names) that a Yjs client knows; see `awareness`."""
 
     update: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class PresenceRequest:
-    """A provider asks for the states of all clients."""
+    """A Yjs client asks for the presence states of all clients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class Stateless:
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """A provider leaves the document but keeps the connection."""
+    """A Yjs client leaves the document but keeps the connection."""
 
 
 Message: TypeAlias = SyncRequest | Update | Presence | PresenceRequest | Token | Stateless | Closed
@@ -148,7 +148,7 @@ def ask(state_vector: bytes) -> bytes:
 
 
 def answer(update: bytes) -> bytes:
-    """Encodes the response with the changes that the provider lacks."""
+    """Encodes the response with the changes that the client lacks."""
     return b"\x00\x01" + pack_bytes(update)
 
 
@@ -158,7 +158,7 @@ def change(update: bytes) -> bytes:
 
 
 def presence(update: bytes) -> bytes:
-    """Encodes the states of clients."""
+    """Encodes the presence states of clients."""
     return b"\x01" + pack_bytes(update)
 
 

@@ -63,7 +63,7 @@ _REFUSALS: Final = frozenset({ErrorCode.INVALID_OPERATION, ErrorCode.INVALID_REQ
 
 
 class OpenDocument:
-    """A document with participants.
+    """A Yjs document that editors have open on this node.
 
     Args:
         make_copy: creates an empty copy.
@@ -106,8 +106,8 @@ class OpenDocument:
         self._alone = 0
         self._is_skipped = False
         self._may_be_lost = False
-        # Cleared during a write. The watch waits for it, because it could otherwise send changes that are not on disk
-        # yet, and their writers would consider them saved.
+        # Cleared during a write. The task that forwards the entry's changes waits for it, because it could otherwise
+        # send changes that are not on disk yet, and their writers would consider them saved.
         self._is_written = asyncio.Event()
         self._is_written.set()
         self._has_room = asyncio.Event()
@@ -135,14 +135,14 @@ class OpenDocument:
             self._rest()
 
     def close(self) -> None:
-        """Stops waiting for write levels, and ends the document's watch."""
+        """Stops waiting for other nodes to confirm changes, and ends the document's watch."""
         self._saving.close()
         self._following.cancel()
 
     # --- providers
 
     def greet(self, participant: Participant) -> None:
-        """Asks a provider for the changes that this node lacks, and sends it the presence of the other editors.
+        """Asks an editor for the changes that this node lacks, and sends it the presence of the other editors.
 
         A read-only Hocuspocus provider is asked too, because it counts its changes as unsynced until it gets a
         response.
@@ -152,13 +152,13 @@ class OpenDocument:
         self.show_presence(participant)
 
     def show_presence(self, participant: Participant) -> None:
-        """Sends a provider the presence of all other editors."""
+        """Sends an editor the presence of all other editors."""
         states = [state for state in self.presence.states() if self.presence.owner(state.client) != participant.number]
         if states:
             participant.send(messages.presence(pack_states(states)))
 
     def tell_presence(self) -> None:
-        """Sends all providers the presence changes since the last call. O(participants · changed clients)."""
+        """Sends all editors the presence changes since the last call. O(participants · changed clients)."""
         for owner, state in self.presence.take_own():
             if owner in self.participants:
                 self.participants[owner].send(messages.presence(pack_states([state])))
@@ -176,7 +176,10 @@ class OpenDocument:
                 participant.send(messages.presence(pack_number(len(others)) + b"".join(others)))
 
     def answer(self, participant: Participant, state_vector: bytes) -> Wait | None:
-        """Sends a provider the changes that it lacks. If they are large, returns a `Wait` that sends them instead."""
+        """Sends an editor the changes that it lacks.
+
+        If they are large, returns an async step that sends them instead.
+        """
         update = self._copy.missing(state_vector)
         if len(update) > PART_BYTES_MAX:
             return partial(self._answer_in_parts, participant, state_vector)
@@ -185,14 +188,14 @@ class OpenDocument:
         return None
 
     async def _answer_in_parts(self, participant: Participant, state_vector: bytes) -> None:
-        """Sends a large sync response in parts. The response type comes last, because it marks a provider as synced."""
+        """Sends a large sync response in parts. The response type comes last, because it marks an editor as synced."""
         *parts, last = await self._parts.missing(self._copy, state_vector)
         for part in (*parts, last):
             self._told.add(part)
         participant.send(*map(messages.change, parts), messages.answer(last))
 
     def drop(self, participant: Participant, update: bytes) -> None:
-        """Discards an update from a read-only provider, and reports whether the document already contains it.
+        """Discards an update from a read-only editor, and reports whether the document already contains it.
 
         Raises:
             CodecError: the bytes are not a valid update.
@@ -201,12 +204,13 @@ class OpenDocument:
             participant.send(messages.saved(is_saved=self._copy.has(update)))
 
     def write(self, participant: Participant, update: bytes) -> Wait | None:
-        """Queues a change for writing. Returns a `Wait` if too many changes are waiting for the disk.
+        """Queues a change for writing. Returns a step to await if too many changes are waiting for the disk.
 
         Raises:
             CodecError: the bytes are not a valid update.
         """
-        # An echo is not written again. It is queued empty, so that it is acknowledged in order after a commit.
+        # An update that the editor merely echoed back is not written again. It is queued empty, so that it is
+        # acknowledged in order after a commit.
         *parts, last = [b""] if update in self._told else split(update, BATCH_BYTES_MAX)
         if not (self._unsaved or self._writing):
             self._batcher.wake(self._save)
@@ -284,7 +288,7 @@ class OpenDocument:
         if made is None:
             return
         if not self._is_read.done():
-            return  # providers that wait for the copy will request all of it
+            return  # editors that wait for the document to load will request all of it
         self._told.add(made)
         send_all([each for each in self.participants.values() if each is not writer], messages.change(made))
 
@@ -347,7 +351,7 @@ class OpenDocument:
 
 
 def _refuse(participant: Participant, failure: CallFailure) -> None:
-    """Disconnects a provider whose change was not saved. The close code requests a retry if one could succeed."""
+    """Disconnects an editor whose change was not saved. The close code requests a retry if one could succeed."""
     if failure.code not in _REFUSALS:
         participant.close(RESET, f"not saved: {failure.message}")
     elif failure.message.startswith(DOCUMENT_TYPE):

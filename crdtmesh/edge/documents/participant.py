@@ -1,4 +1,4 @@
-"""A participant is one provider at one document. It hides the differences between the two protocols."""
+"""A participant is one Yjs client (provider) at one document, whether it uses y-websocket or Hocuspocus."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from crdtmesh.edge.documents.encoding import pack_text
 from crdtmesh.edge.documents.frames import frame_of
 
 RESET = 4205
-"""Close code: the provider connects again, and sends the changes that were not saved."""
+"""Close code: the Yjs client connects again, and sends the changes that were not saved."""
 UNAUTHORIZED = 4401
 FORBIDDEN = 4403
 TOO_LATE = 4408
@@ -23,7 +23,7 @@ _NUMBERS = count(1)
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Participant:
-    """One provider at one document.
+    """One Yjs client (provider) that has one document open.
 
     Attributes:
         connection: the provider's connection, which it may share with other providers.

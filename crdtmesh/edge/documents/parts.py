@@ -22,7 +22,7 @@ _NOTHING: Final = b"\x00"
 
 
 class Parts:
-    """Splits the changes that providers lack.
+    """Splits the changes that an editor lacks into several Yjs updates.
 
     The parts of the whole document are cached, because splitting is slow and new editors often arrive together.
     """

@@ -28,7 +28,7 @@ from crdtmesh.edge.documents.awareness import GONE, ClientState
 Owner: TypeAlias = int | str
 """The source of a client id: the number of a connection of this node, or the name of another node."""
 
-# How often a state is renewed. Editors drop a client after 30 s without an update.
+# How often a presence state is renewed. Editors drop a client after 30 s without an update.
 RENEWAL_NS: Final = 12_000_000_000
 
 # How long a client of another node may go without renewal. With a sweep every two seconds, a client that vanished is
@@ -47,7 +47,7 @@ OWN_CLIENTS_MAX: Final = 64
 
 @dataclass(slots=True)
 class _Client:
-    """The record of a client.
+    """The presence record of one Yjs client. Its clock is the version number of its state.
 
     Attributes:
         state: the latest state, with the clock that is sent to others.
@@ -71,7 +71,7 @@ class _Client:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the clock that others see is ahead of the provider's own clock."""
+        """Whether this node's renewals have advanced the state's clock beyond the clock that the client last sent."""
         return self.is_itself and max(self.heard, self.offered) < self.state.clock
 
 
@@ -95,7 +95,7 @@ class Presence:
         self._has_come = False
 
     def take(self, owner: Owner, states: Iterable[ClientState], *, now_ns: int) -> bool:
-        """Applies states from a connection or another node. Returns True if a client joined on a local connection.
+        """Applies presence states from a connection or another node. Returns True if a client joined locally.
 
         Complexity: O(states), and O(clients) for each client that joins.
         """
@@ -116,7 +116,8 @@ class Presence:
                 has_come = has_come or isinstance(owner, int)
                 speaks = known is not None and known.is_there and isinstance(known.owner, int)
                 if known is not None and speaks and state.clock <= known.state.clock:
-                    # Another window forwarded this state before the client itself sent it. Transfer the ownership.
+                    # Another browser window forwarded this state before the client itself sent it. Transfer the
+                    # ownership.
                     known.owner, known.is_itself = owner, True
                     continue
             clock = state.clock if known is None else max(known.state.clock + 1, state.clock)
@@ -125,7 +126,7 @@ class Presence:
         return has_come
 
     def renew(self) -> None:
-        """Makes the next sweep renew all local clients, because a provider that joined may have forgotten them."""
+        """Makes the next sweep resend all local presence states, because a reconnected editor may have dropped them."""
         self._has_come = True
 
     def tell_elsewhere(self) -> None:
@@ -201,7 +202,7 @@ class Presence:
             self._untold_elsewhere[number] = None
 
     def _may_come(self, owner: Owner, known: _Client | None) -> bool:
-        """Whether `owner` may introduce a client: one that is new, has left, or belongs to an unreachable node.
+        """Whether a connection or node may claim a client id, which must be new, gone, or from an unreachable node.
 
         A provider may also claim its own id from another window of its browser, which forwarded its state first.
         """
@@ -212,7 +213,7 @@ class Presence:
         if isinstance(owner, str):
             return known is not None or len(self._clients) < CLIENTS_MAX
         if known is not None:
-            return known.owner == owner or self._is_silent(owner)  # otherwise it is an echo
+            return known.owner == owner or self._is_silent(owner)  # otherwise it only echoes a received state
         own = sum(client.owner == owner for client in self._clients.values())
         return own < OWN_CLIENTS_MAX and len(self._clients) < CLIENTS_MAX
 

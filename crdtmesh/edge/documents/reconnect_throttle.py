@@ -13,10 +13,13 @@ HOLD_S: Final = 5.0
 """How long a refused connection is held open."""
 
 HELD_MAX: Final = 64
-"""The limit of held connections: enough for one application's stale pages. Others get the reason and are closed."""
+"""Limit on refused connections that are held open to delay their reconnects.
+
+It is enough for one application's stale pages. Others get the reason and are closed.
+"""
 
 NOTIFIED_MAX: Final = 4 * HELD_MAX
-"""The limit of editors that get the reason within `HOLD_S`. Further editors are refused at the handshake."""
+"""The limit of refused editors that are told why within `HOLD_S`. Further editors are refused at the handshake."""
 
 
 class ReconnectThrottle:

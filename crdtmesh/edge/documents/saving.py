@@ -1,7 +1,7 @@
 """Save notices: a change is saved when it is on this node's disk, or on as many nodes as the settings require.
 
-If the level is not reached in time, the node keeps waiting for as long as the editor stays connected. The change is
-already stored here and is being replicated, so the editor need not resend it.
+If too few nodes confirm a change in time, the node keeps waiting for as long as the editor stays connected. The change
+is already stored here and is being replicated, so the editor need not resend it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Change(NamedTuple):
     """An update that is being written to disk.
 
     Attributes:
-        writer: the provider that sent it.
+        writer: the editor that sent it.
         update: the update, or a part of it; empty if the document already has it.
         whole: the update as the writer sent it; None for every part except the last.
     """
@@ -37,7 +37,7 @@ class Saving:
     """Notifies the writers of one document when their changes are saved.
 
     Args:
-        pending: makes the update that waits for the level.
+        pending: makes the empty update that waits for other nodes to confirm.
         level: how many nodes must have a change.
         is_here: returns whether a participant is still connected.
     """
@@ -53,7 +53,7 @@ class Saving:
         self._task: asyncio.Task[None] | None = None
 
     def written(self, changes: list[Change]) -> None:
-        """Takes changes that are on this node's disk, and notifies their writers once the level is reached."""
+        """Takes changes that are on this node's disk, and notifies their writers once enough nodes have them."""
         if self._level.is_local:
             _tell(changes)
             return
@@ -62,7 +62,7 @@ class Saving:
             self._task = asyncio.create_task(self._reach())
 
     def close(self) -> None:
-        """Stops waiting for the level."""
+        """Stops waiting for other nodes to confirm changes."""
         if self._task is not None:
             self._task.cancel()
 

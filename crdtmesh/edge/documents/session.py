@@ -24,7 +24,10 @@ AUTH_TIMEOUT_S: Final = 15.0
 """How long a Hocuspocus provider may take to present its ticket."""
 
 PARTING_S: Final = 5.0
-"""How long a document stays open after a close message. Another editor with the same key responds within this time."""
+"""How long a document stays open after a close message.
+
+A second editor that shares the connection and the document responds within this time.
+"""
 
 # The limit of documents on one connection, as in Hocuspocus.
 DOCUMENTS_EACH_MAX: Final = 100

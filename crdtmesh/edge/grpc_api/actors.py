@@ -37,7 +37,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
-# The limit for one delete or stop request. The actors are handled sequentially, a few milliseconds each.
+# The limit of actors in one delete or stop request. The actors are handled sequentially, a few milliseconds each.
 ACTORS_MAX: Final = 1_000
 # The default number of calls that `Calls` lists.
 OPEN_CALLS: Final = 100
@@ -144,7 +144,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Publish(  # noqa: N802
         self, request: actors_pb2.PublishRequest, context: Context
     ) -> actors_pb2.PublishResponse:
-        """Publishes a message. A durable one waits for the node's start, which shows if all nodes support it."""
+        """Publishes a message. A durable message waits until the node has started and knows its peers' versions."""
         if request.keep and self._node is not None:
             await started(self._node, context)
         await self._messages.publish(request)

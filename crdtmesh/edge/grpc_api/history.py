@@ -29,7 +29,8 @@ EVENTS_MAX: Final = 4_096
 EVENTS_BYTES_MAX: Final = 4 * 1024 * 1024
 WAIT_MS_MAX: Final = 60_000
 
-# The size of the events in one call to the upcaster. Its result may be several times as large, and must fit one reply.
+# The size of the events in one call that asks a host to convert them to their current class. The result may be several
+# times as large, and must fit one reply.
 _UPCAST_BYTES_MAX: Final = 512 * 1024
 _PAGE_URL: Final = "type.googleapis.com/crdtmesh.v1.HistoryResponse"
 _NO_UPCASTER: Final = (ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.UNKNOWN_ACTION)

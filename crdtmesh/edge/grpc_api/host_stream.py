@@ -37,10 +37,10 @@ from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 TURN_OVERHEAD_BYTES: Final = 200
-# How many notices are remembered to suppress repeats. A host with a conflicting definition causes one at each
-# reconnect.
+# How many warnings to a host are remembered to suppress repeats. A host with a conflicting definition causes one at
+# each reconnect.
 NOTICES_REMEMBERED: Final = 64
-# A traceback is stored with its job on every node. About 60 frames fit.
+# Limit on a failed job's traceback, because it is stored on every node. About 60 frames fit.
 TRACEBACK_CHARS_MAX: Final = 8_000
 
 # The largest message that a host accepts, minus space for the names of the actor and the action.
@@ -127,7 +127,7 @@ class HostStream:
         asyncio.get_running_loop().call_soon(self._engine.host_answered, self._host, (), failures)
 
     def deliver_notice(self, message: str) -> None:
-        """Queues a notice for the host's operator. A notice that was sent recently is not repeated."""
+        """Queues a warning for the host's operator. A warning that was sent recently is not repeated."""
         if message in self._told:
             return
         self._told.append(message)

@@ -18,7 +18,7 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 WAIT_MS_MAX: Final = 60_000
 
-# A job may have been submitted at another node a moment ago.
+# How long to wait for an unknown job id, because the job may have been submitted at another node a moment ago.
 REPLICATION_WAIT_MS: Final = 1_000
 
 # How long one request waits for a cancellation to be confirmed. Clients then ask again, until their own timeout.

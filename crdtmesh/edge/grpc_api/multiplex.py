@@ -27,7 +27,7 @@ IN_FLIGHT_MAX: Final = 1_024
 """The limit of concurrent calls on one stream. Each has a task of about 5 KiB. Further calls are read later."""
 
 APART_CALLS_MIN: Final = 32
-"""After this many columnar calls, if they are at least half of those in flight, reading yields to the engine.
+"""After this many batched calls, if they are at least half of those in flight, reading yields to the event loop.
 
 The disk then writes their changes while the next calls are processed, and their responses are sent separately.
 Otherwise all calls of a client would move in lockstep, and client, node and disk would wait for each other.
@@ -44,7 +44,7 @@ OpenStates = Callable[[Callable[[Answers], None]], StateFastPath]
 
 
 class _Head(NamedTuple):
-    """The method and request prefix that columnar calls share; see `Head` in the protocol."""
+    """The method and request prefix that many calls share, sent only once; see `Head` in the protocol."""
 
     method: str
     request: bytes
@@ -83,7 +83,7 @@ class _UnaryStream:
         self._answers: list[pb.UnaryAnswer] = []
         self._heads: dict[int, _Head] = {0: _NO_HEAD}
         self._heads_size = 0
-        self._taken = 0  # columnar calls since reading last yielded
+        self._taken = 0  # batched calls since reading last yielded to the event loop
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._is_done = asyncio.Event()
         self._states = None if open_states is None else open_states(self._send)

@@ -22,10 +22,11 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# Sources that are examined in one loop iteration: about 5 ms.
+# How many followed actors are examined in one loop iteration: about 5 ms.
 _SLICE: Final = 64
 
-# The events in one call that tries the upcasters. The host's other actors wait for that call.
+# Size of the events in one call that tests a projection's `upcast=` functions. The host's other actors wait for that
+# call.
 _BATCH_BYTES: Final = 256 * 1024
 _BATCH_URL: Final = "type.googleapis.com/crdtmesh.v1.HistoryResponse"
 _CHECK_TIMEOUT_MS: Final = 30_000
@@ -83,7 +84,7 @@ async def _require_whole_histories(engine: Engine, followings: Sequence[Projecti
 async def _require_working_upcasters(
     engine: Engine, pending: PendingCalls, actor: ActorAddress, followings: Sequence[ProjectionSource]
 ) -> None:
-    """Has the projection's host try its upcasters on all events, because the reset that follows cannot be undone."""
+    """Tests the projection's `upcast=` functions on all stored events, because the following reset cannot be undone."""
     instances = engine.runtime.instances
     offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
     if offer is None or CHECK_EVENTS_ACTION not in offer.actions:
@@ -132,7 +133,7 @@ async def _batches(engine: Engine, followings: Sequence[ProjectionSource]) -> As
 async def _slices(
     engine: Engine, followings: Sequence[ProjectionSource]
 ) -> AsyncIterator[tuple[ProjectionSource, list[EntryKey]]]:
-    """Yields the sources of each handler in slices, and lets the event loop run between them."""
+    """Yields the actors that each projection handler follows, in groups, and lets the event loop run between groups."""
     for following in followings:
         sources: list[EntryKey] = []
         for source in following.sources(engine.replica):

@@ -134,7 +134,7 @@ class _Reader:
             self._has_unsent.set()
 
     def deliver_notice(self, message: str) -> None:
-        """Ignores a notice, because the stream has no place for it."""
+        """Ignores a warning meant for actor hosts, because the stream has no place for it."""
 
     async def write(self, context: Context) -> None:
         """Sends the queued messages until it is cancelled."""
@@ -162,9 +162,9 @@ class _Reader:
         self._engine.host_answered(self.host, answers, failures)
 
     def leave(self) -> None:
-        """Returns the unanswered messages of a reader that has closed its stream.
+        """Requeues the unacknowledged messages of a reader that has closed its stream.
 
-        The oldest message costs an attempt, because it may be what made the program stop.
+        The oldest message may count as a failed delivery attempt, because it may be what made the program stop.
         """
         self._engine.woken().host_leaving(self.host)
         left = [TurnFailure(turn, "the reader has left", ErrorCode.NO_HOST) for turn in self._unanswered]

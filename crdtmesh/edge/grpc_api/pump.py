@@ -23,7 +23,7 @@ class Pump(Generic[Item]):
     Args:
         write: the stream's function for sending one message.
         batches: converts the accumulated items to messages.
-        passed: the stream's context if it has a shortcut, on which messages can be sent synchronously.
+        passed: the stream's context if it uses a local Unix socket, on which messages can be sent synchronously.
     """
 
     def __init__(
@@ -36,7 +36,7 @@ class Pump(Generic[Item]):
         self._write = write
         self._batches = batches
         self._passed = passed
-        # Equal to `_passed` while `run` is idle, and None otherwise.
+        # The Unix socket context (`_passed`) while `run` is idle, so that `put` can send directly; otherwise None.
         self._direct: PassedContext | None = None
         self._failure: Exception | None = None
         self._items: list[Item] = []

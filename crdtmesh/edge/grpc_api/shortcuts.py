@@ -24,7 +24,8 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, shortcuts_pb2_grpc
 
 _LOG: Final = logging.getLogger(__name__)
 
-# How long a key is valid. A stream follows `Open` within milliseconds, so only keys of dead programs expire.
+# How long a key, which pairs a gRPC stream with its Unix socket connection, is valid. A stream follows `Open` within
+# milliseconds, so only keys of dead programs expire.
 KEY_VALID_S: Final = 10.0
 # The limit of valid keys, and thus of programs that are connecting at the same time. Each takes 200 bytes.
 KEYS_MAX: Final = 4_096
@@ -33,7 +34,7 @@ Behavior = Callable[[Any, Any], Awaitable[Any]]
 
 
 def passed(context: object) -> PassedContext | None:
-    """Returns the context if its call uses a shortcut, or else None."""
+    """Returns the context if its call's messages bypass gRPC through a Unix socket, or else None."""
     return context if isinstance(context, PassedContext) else None
 
 
@@ -48,7 +49,7 @@ async def each(requests: AsyncIterator[Any], take: Callable[[Any], Awaitable[Non
 
 
 class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
-    """Issues keys, and matches each stream with the connection that presented the same key."""
+    """Issues keys, and matches each gRPC stream with the Unix socket connection that presented the same key."""
 
     def __init__(self) -> None:
         self._path = ""
@@ -91,7 +92,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         return shortcuts_pb2.OpenShortcutResponse(path=self._path, key=key)
 
     def passing(self, behavior: Behavior, parse: Callable[[bytes], Any], serialize: Callable[[Any], bytes]) -> Behavior:
-        """Wraps a bidirectional streaming method so that it uses a shortcut if the call's metadata has a key."""
+        """Wraps a bidirectional streaming method so that it uses the Unix socket if the call's metadata has a key."""
 
         async def serve(requests: AsyncIterator[Any], context: CallerContext) -> None:
             key = dict(context.invocation_metadata() or ()).get(SHORTCUT_METADATA)
@@ -138,7 +139,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
 
 
 class PassedContext:
-    """The context of a call whose messages use a shortcut connection."""
+    """The context of a call whose messages bypass gRPC through a Unix socket."""
 
     def __init__(self, context: Context, connection: FramedConnection, serialize: Callable[[Any], bytes]) -> None:
         self._context = context
@@ -163,7 +164,7 @@ class PassedContext:
 
 
 class _Messages:
-    """The incoming messages of a call on a shortcut connection."""
+    """The incoming messages of a call that bypasses gRPC through a Unix socket."""
 
     def __init__(self, connection: FramedConnection, parse: Callable[[bytes], Any]) -> None:
         self._connection = connection
@@ -179,6 +180,6 @@ class _Messages:
         return self._parse(data)
 
     async def each(self, take: Callable[[Any], Awaitable[None] | None]) -> None:
-        """Implements the function `each` for a shortcut connection."""
+        """Passes each message to `take`. If `take` returns an awaitable, the next message waits for it."""
         parse = self._parse
         await self._connection.each(lambda data: take(parse(data)))

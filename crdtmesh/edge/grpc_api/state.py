@@ -188,7 +188,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
                 await self._read_into(response.other_values.add(), other)
         response.token = self._token(request, key.system, key.key)
         if response.token or response.other_values or is_read_apart:
-            await self._engine.committed()  # the reply's own data was already on disk
+            await self._engine.committed()  # these were read after the update's own commit
         return response
 
     async def _read_into(self, message: values_pb2.Value, key: EntryKey) -> None:

@@ -1,4 +1,4 @@
-"""The fast path for columnar `State` requests: serves them where they are read, without a task for each.
+"""The fast path for batched `State` requests: serves them where they are read, without a task for each.
 
 A task with its own context costs as much as the update itself. Requests that need no intermediate wait are therefore
 served inline: they name one entry, use no session token, and involve no large value. All other requests, including
@@ -40,14 +40,14 @@ from crdtmesh.wire.levels import level_from_proto
 from crdtmesh.wire.payloads import field
 
 REST_BYTES_MAX: Final = 1_024
-"""The limit for the part of a request after its head. This much is parsed in about 10 µs."""
+"""The limit for the part of a request after its shared prefix. This much is parsed in about 10 µs."""
 
 _REMEMBERED_MAX: Final = 2_048
 _REMEMBERED_BYTES_MAX: Final = 96
 """Operations of small requests are cached, as in `values.mutations_from_bytes`, because many keys repeat them."""
 
 Take = Callable[[int, bytes, int], bool]
-"""Serves a call, given its number, the part of its request after the head, and its timeout in milliseconds.
+"""Serves a call, given its number, its request after the shared prefix, and its timeout in milliseconds.
 
 Returns False, without doing anything, if the call does not qualify for the fast path.
 """
@@ -78,7 +78,7 @@ _SWAPS: Final[dict[str, Any]] = {
 
 
 class StateFastPath:
-    """The fast path of one stream. The runtime sees it as one caller."""
+    """Serves one stream's simple `State` requests without a task for each. The runtime sees it as one caller."""
 
     def __init__(self, engine: Engine, access: Access, system: str, tell: Callable[[Answers], None]) -> None:
         self._engine = engine
@@ -102,7 +102,7 @@ class StateFastPath:
         return number in self._waiting
 
     def begin(self, path: str, request: bytes) -> Take | None:
-        """Returns the function that serves calls with this head, or None if they cannot use the fast path.
+        """Returns the function that serves calls with this prefix, or None if they cannot use the fast path.
 
         Args:
             path: the gRPC path of the method.
@@ -267,7 +267,10 @@ class StateFastPath:
         return True
 
     def _asked(self, rest: bytes) -> Asked | None:
-        """Parses the operations and the operation id after a head. Returns None if it is large or has other fields."""
+        """Parses the operations and the operation id after a request's shared prefix.
+
+        Returns None if that part is large or has other fields.
+        """
         if len(rest) > REST_BYTES_MAX:
             return None
         try:

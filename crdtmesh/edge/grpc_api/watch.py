@@ -44,7 +44,7 @@ async def _serve(stream: WatchStream, context: Context) -> None:
         # `context.write` below waits for flow control, so a slow reader delays only its own watch.
         is_large = batch.size_bytes > OFFLOAD_BYTES_MIN and not any(
             isinstance(event.difference, DocumentDifference)
-            for event in batch.events  # a document's difference reads the live entry, so it must stay on the loop
+            for event in batch.events  # a document's diff reads the mutable entry, so it can't run in a thread
         )
         message = await asyncio.to_thread(_batch_to_proto, batch, token) if is_large else _batch_to_proto(batch, token)
         if message.changes or batch.begins or batch.completes or not batch.events:

@@ -1,4 +1,4 @@
-"""An HTTP server connection that serves ordinary requests itself, and hands over to aiohttp at the first other one.
+"""An HTTP server connection that serves simple GET and POST requests itself, and hands over to aiohttp otherwise.
 
 A general server spends more time on a request than the node spends on the call in it
 (`docs/decisions/edge/http-requests.md`). Requests are answered sequentially, in order. While a request is in flight, or

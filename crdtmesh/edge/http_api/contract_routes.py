@@ -1,4 +1,4 @@
-"""Routes of contracts: a request reaches a method by a `google.api.http` path, or by the method's gRPC path."""
+"""Routes to users' `.proto` services: a request reaches a method by a `google.api.http` path, or by its gRPC path."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.edge.http_api.routes import Route, only, text
 
 
 def contract_route(contracts: Contracts, request: Request, others: Collection[str]) -> Route | None:
-    """Returns the route of a request, or None if no contract has its path.
+    """Returns the route of a request, or None if no user-defined service has its path.
 
     Args:
         request: a request that matched none of the node's own routes.

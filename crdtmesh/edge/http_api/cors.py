@@ -1,4 +1,4 @@
-"""CORS: which other origins may call contracts from a browser, and the headers that allow it.
+"""CORS: which other origins may call users' `.proto` services from a browser, and the headers that allow it.
 
 This applies only to routes with `is_for_pages`, which excludes the node's own paths.
 """
@@ -21,7 +21,7 @@ _OWN_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
 
 
 class CorsPolicy:
-    """The origins that may call contracts."""
+    """The origins that may call users' `.proto` services."""
 
     def __init__(self, origins: Collection[str] = ()) -> None:
         # Browsers omit the default port from an origin.
@@ -53,4 +53,7 @@ async def _serve_preflight(request: Request) -> Reply:
 
 
 PREFLIGHT: Final = Route("preflight", _serve_preflight, is_for_pages=True)
-"""Serves all paths except the node's own. Otherwise a page could not read the error for an unknown method."""
+"""Serves CORS preflights at all paths except the node's own.
+
+Otherwise a page could not read the error for an unknown method.
+"""

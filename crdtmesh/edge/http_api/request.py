@@ -150,7 +150,7 @@ def read_head(data: bytes, *, body_size_bytes_max: int) -> tuple[Head, int] | No
 
     Args:
         data: bytes from the beginning of a request.
-        body_size_bytes_max: the largest body that counts as ordinary.
+        body_size_bytes_max: a request with a larger body is left to aiohttp.
     """
     at = data.find(b"\r\n\r\n", 0, HEAD_SIZE_BYTES_MAX)
     first, _, block = data[: max(0, at)].partition(b"\r\n")

@@ -26,9 +26,11 @@ from crdtmesh.edge.http_api.request import BODY_SIZE_BYTES_MAX
 from crdtmesh.edge.http_api.routes import Unusable
 from crdtmesh.errors import StartError
 
-# On a guarded endpoint, the largest body that is read before its client is identified. An ordinary call fits.
+# On an endpoint that requires credentials, the largest body that is read before its client is identified. An ordinary
+# call fits.
 UNAUTHENTICATED_BODY_BYTES_MAX: Final = 64 * 1024
-# The largest connection pool of any SDK has 256. An idle connection costs about 10 kB, and a busy one also its body.
+# The largest connection pool of any Spawn SDK has 256 connections. An idle connection costs about 10 kB, and a busy one
+# also its body.
 CONNECTIONS_MAX: Final = 1_024
 # SDK pools keep idle connections for up to 100 s. Closing one just as a request starts would cost them a retry.
 IDLE_MAX_S: Final = 120.0
@@ -36,7 +38,8 @@ IDLE_MAX_S: Final = 120.0
 BODY_TIMEOUT_S: Final = 30.0
 # How often idle connections are checked.
 SWEEP_INTERVAL_S: Final = 10.0
-# SDKs put names into paths, where an escaped byte takes three. Even a very long name should get a proper error message.
+# SDKs put names into paths, where an escaped byte takes three characters. Even a very long name should get a proper
+# error message.
 LINE_SIZE_BYTES_MAX: Final = 64 * 1024
 
 

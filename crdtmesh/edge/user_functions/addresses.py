@@ -1,4 +1,4 @@
-"""The callback policy: at which addresses a user function may be called, and how names are resolved.
+"""The callback policy: at which addresses the node may call a user function (an actor host over HTTP).
 
 The node connects to whatever address a registration or a setting names. Without limits, a client could make it call
 cloud metadata services, other services or its own ports (server-side request forgery). The rules are:
@@ -77,7 +77,7 @@ async def resolve_name(host: str, port: int) -> list[Address]:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Host and port of a user function, with the addresses that were checked, in the resolver's order."""
+    """Host and port of an HTTP actor host, with the IP addresses that passed the policy, in the resolver's order."""
 
     host: str
     port: int
@@ -90,7 +90,7 @@ class Target:
 
 
 class CallbackPolicy:
-    """The callback rules of one node.
+    """Decides at which addresses a node may call user functions (actor hosts over HTTP).
 
     Args:
         allowed: the networks that are allowed in addition to loopback.

@@ -44,7 +44,7 @@ class NoAnswer(Exception):
 
 
 class UserFunction:
-    """The HTTP client of one user function."""
+    """The HTTP client of one user function (an actor host that the node calls over HTTP)."""
 
     def __init__(self, target: Target) -> None:
         self._loop = asyncio.get_running_loop()

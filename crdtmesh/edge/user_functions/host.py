@@ -33,11 +33,12 @@ T = TypeVar("T")
 
 _LOG: Final = logging.getLogger(__name__)
 
-# The time from registration to listening: a second for a compiled SDK, and a few for Python or Java on a busy machine.
+# How long an HTTP actor host may take from registering to listening: a second for a compiled SDK, and a few for Python
+# or Java on a busy machine.
 REACHABLE_WITHIN_S: Final = 5.0
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_MAX_S: Final = 0.5
-# The first and the longest pause between probes of a user function that is away.
+# The first and the longest pause between probes of an HTTP actor host that is unreachable.
 _PROBE_FIRST_S: Final = 0.5
 _PROBE_MAX_S: Final = 10.0
 # One periodic timer finds all overdue turns. A timer per turn would add a tenth to the cost of a turn.
@@ -79,12 +80,12 @@ class _Failed(Exception):
 
 
 class HttpHost:
-    """One user function and the actors that it offers.
+    """One user function (an actor host that the node calls over HTTP) and the actors that it offers.
 
     Args:
         target: the address of the user function.
         on_callback: receives the outcome and the duration of each call.
-        translate: converts a call's payload to the message type of the actor's contract; None without contracts.
+        translate: converts a call's payload to the message type in the user's `.proto` files; None without such files.
     """
 
     def __init__(
@@ -97,7 +98,7 @@ class HttpHost:
         self._loop = asyncio.get_running_loop()
         self._function = UserFunction(target)
         self._definitions: dict[ActorAddress, ActorDefinition] = {}
-        # Actors from an earlier run of the node that the user function has not registered again.
+        # Actors that were registered before the node restarted, and that the user function has not registered again.
         self._restored: set[ActorAddress] = set()
         self._id: HostId | None = None
         # By the number of a turn: its task, and its deadline on the loop's clock.
@@ -133,7 +134,7 @@ class HttpHost:
         self._probing = self._loop.create_task(self._probe_until_back(0.0))
 
     def _take_restored(self, systems: set[str]) -> dict[ActorAddress, ActorDefinition]:
-        """Withdraws the restored actors of these systems, because a program that registers again lists all it has."""
+        """Withdraws these systems' actors from before the node's restart, because a new registration replaces them."""
         old = {address: self._definitions.pop(address) for address in self._restored if address.system in systems}
         if old:
             self._restored -= old.keys()

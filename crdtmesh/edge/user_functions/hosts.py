@@ -1,4 +1,4 @@
-"""The user functions of a node: one host for each callback address that has been registered."""
+"""The user functions (actor hosts called over HTTP) of a node: one for each registered callback address."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ Found = dict[str, list[RegistrationRequest]]
 
 
 class HttpHosts:
-    """The user functions of one node.
+    """The user functions (actor hosts called over HTTP) of one node.
 
     Args:
         policy: decides at which addresses user functions may be called.
@@ -76,7 +76,7 @@ class HttpHosts:
             self._resolving = asyncio.create_task(self._restore_later(unresolved), name="user functions")
 
     def _definitions(self, request: RegistrationRequest) -> list[ActorDefinition]:
-        """The actors that a user function offers, with the contract's options for them."""
+        """The actors that a user function offers, with their options from the user's `.proto` files."""
         if self._contracts is not None:
             request = with_options(request, self._contracts.transcoding.actor_option)
         return definitions_from(request)

@@ -20,7 +20,7 @@ from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 
 _LOG: Final = logging.getLogger(__name__)
 
-# How many systems are stored per user function; the latest are kept. A user function has only one or a few.
+# How many actor systems are stored per HTTP actor host; the latest are kept. A host has only one or a few.
 SYSTEMS_MAX: Final = 16
 
 Requests = dict[str, protocol_pb2.RegistrationRequest]
@@ -38,7 +38,8 @@ class Registrations:
         self._files = files
         self._by_authority: dict[str, Requests] = {}
         self.remote: set[str] = set()
-        # `HOST:PORT` and system of the registrations from earlier runs. The program may have different actors now.
+        # `HOST:PORT` and system of the registrations from before the node's restart. The program may have different
+        # actors now.
         self._restored: set[tuple[str, str]] = set()
 
     def load(self) -> dict[str, list[protocol_pb2.RegistrationRequest]]:

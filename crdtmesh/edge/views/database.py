@@ -28,9 +28,10 @@ from crdtmesh.edge.views.schema import (
 ROWS_MAX: Final = 10_000
 
 RESULT_BYTES_MAX: Final = 1024 * 1024
-"""The most that a node converts to JSON for one response."""
+"""Size limit of a query's result, which is the most that a node converts to JSON for one response."""
 
-# Of one text or blob while a query runs. A state has at most 3 MiB, and its JSON may be several times as large.
+# Size limit of one text or blob while a query runs. A state has at most 3 MiB, and its JSON may be several times as
+# large.
 _VALUE_BYTES_MAX: Final = 32 * 1024 * 1024
 
 # SQLite instructions between two checks of the time: about 50 µs.

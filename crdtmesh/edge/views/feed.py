@@ -16,13 +16,13 @@ from crdtmesh.runtime.durable.projection_tracks import state_of
 from crdtmesh.runtime.state.history.rows import RowLog, find_row, row_prefix
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-# One message takes about 3 ms of the event loop.
+# Limits of one message to the SQL query process. Building it takes about 3 ms of the event loop.
 ROWS_PER_MESSAGE: Final = 200
 BYTES_PER_MESSAGE: Final = 256 * 1024
 
 
 class TableFeed:
-    """The changes of one table since the query process started."""
+    """Tracks which rows of a projection's table have changed and must be sent to the SQL query process."""
 
     def __init__(self, replica: Replica, actor: ActorAddress) -> None:
         self._replica = replica
@@ -70,6 +70,7 @@ class TableFeed:
             own = (key.key for key in keys if key.system == self._state.system and key.key.startswith(prefix))
             self._changed = dict.fromkeys(key.removeprefix(prefix) for key in own)
             self._prefix, self._is_cleared, before = prefix, True, None
-        # An embedded row that has disappeared was either moved, or its write did not take effect.
+        # A row that is no longer embedded in the projection's state was either moved to a companion entry, or its write
+        # did not take effect.
         old, new = (set(() if each is None else each.pending) for each in (before, log))
         self._changed.update(dict.fromkeys(row.id for row in old ^ new))

@@ -60,7 +60,7 @@ class TableSpec(NamedTuple):
 
 
 class ViewSpec(NamedTuple):
-    """One view.
+    """One SQL view: a query that a `.proto` method declares on the tables of projections.
 
     Attributes:
         method: the full name of the method that declares it.

@@ -53,7 +53,7 @@ _PAGE_DIGITS_MAX: Final = 9
 
 
 class Views:
-    """Answers the views that a node's contracts declare for the actors of one system."""
+    """Answers the SQL views that users' `.proto` files declare for the actors of one system."""
 
     def __init__(self, engine: Engine, system: str) -> None:
         self._engine = engine
@@ -202,7 +202,7 @@ class Views:
             await asyncio.sleep(_BATCH_S)
 
     async def _supervise(self) -> None:
-        """Releases held queries, and raises if the query process hangs."""
+        """Releases queries that waited for the tables to load, and raises if the query process hangs."""
         while True:
             await asyncio.sleep(0.1 if time.monotonic() < self._waits_until_s + 1 else 1.0)
             self._release_held()

@@ -18,17 +18,17 @@ from crdtmesh.runtime.definition import MESH_SYSTEM
 
 _LOG: Final = logging.getLogger(__name__)
 
-# How often one run overwrites an announcement from another run with the same node name. A late announcement of an
-# earlier run is rare and needs one overwrite. Without a limit, two live nodes with the same name would overwrite each
-# other forever.
+# How often this process overwrites an announcement of actors that another process wrote under the same node name. A
+# late announcement from before a restart is rare and needs one overwrite. Without a limit, two live nodes with the same
+# name would overwrite each other forever.
 CONTRADICTIONS_MAX: Final = 64
 
 
 class Announcer:
-    """Keeps the replicated announcement entries, the `Announcements` table and the runtime in step.
+    """Publishes this node's actors in a replicated entry, and passes other nodes' entries to the runtime.
 
     Args:
-        start_id: identifies this run in its announcement.
+        start_id: identifies this process in its announcement.
         engine: the node's engine; its replica must be loaded.
         refused: called with the reason when an announcement can't be written.
 
@@ -105,7 +105,7 @@ class Announcer:
         self._engine.wake()
 
     def _update_features(self) -> None:
-        """Enables each feature that needs an `Ability` while all nodes concerned are known to have that ability."""
+        """Enables each feature that older versions lack while all nodes concerned are known to support it."""
         replica = self._engine.replica
         lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
         voters = {name for system in lists for name in replica.voters(system)}
@@ -123,7 +123,10 @@ class Announcer:
         self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
 
     def _contradict(self) -> None:
-        """Announces again if the entry of an earlier run has won, because its clock was ahead and its disk is lost."""
+        """Announces this node's actors again if an announcement from before its restart has won the merge.
+
+        That happens if the earlier process had a clock that was ahead, and its disk is lost.
+        """
         is_own = self.announcements.start_of(self._node) in (None, self._start_id.hex())
         if not is_own and self._contradictions < CONTRADICTIONS_MAX:
             self._contradictions += 1

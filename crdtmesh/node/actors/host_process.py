@@ -156,7 +156,10 @@ class HostProcess:
         return child
 
     async def _has_loaded(self, child: sockets.socket) -> bool:
-        """Waits until a held child has imported its actors. Returns False if the child exits first."""
+        """Waits until a child that may not connect yet has imported its actors.
+
+        Returns False if the child exits first.
+        """
         child.setblocking(False)
         with contextlib.suppress(ConnectionError):
             return bool(await asyncio.get_running_loop().sock_recv(child, 1))

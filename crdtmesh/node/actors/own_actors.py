@@ -101,7 +101,7 @@ class OwnActors:
             self._host.announced()
 
     def changed(self) -> None:
-        """Wakes the start if it is waiting for the actors, so that it checks their state again."""
+        """Wakes the node's startup if it is waiting for the actors, so that it checks their state again."""
         self._changed.set()
 
     def stopping(self) -> None:

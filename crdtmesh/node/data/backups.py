@@ -7,8 +7,9 @@ The names of its peers are kept, as peers that are on no voter list yet. Without
 alone until its links are up. It would then remove entries that have expired in its old copy, although other nodes have
 extended their TTL.
 
-The node's small files are included only if the node is stopped, and restored only for the same node. A node that moves
-between stores thus keeps the counter rights of its earlier runs, and the rights of a live run are never handed out.
+The node's auxiliary files (earlier replica ids, peer addresses, HTTP registrations) are included only if the node is
+stopped, and restored only for the same node. A node that moves between stores thus keeps the counter rights of its
+earlier runs, and the rights of a live run are never handed out.
 """
 
 import contextlib
@@ -33,7 +34,7 @@ from crdtmesh.replication.log.checkpoint import PEERS_KEY, PeersRow
 
 
 def _peers_alone(data: bytes, node: str) -> bytes:
-    """Rewrites the peers row for a copy, which knows the same peers but has never counted toward quorum."""
+    """Rewrites the stored peer list for a backup, so that a restored node must catch up before it votes."""
     peers = PeersRow.of(data).unlisted - {node}
     return PeersRow(unlisted=peers).record().data or b"" if peers else b""
 
@@ -60,7 +61,7 @@ def back_up(directory: Path, file: Path, *, keys: StorageKeys | None = None) -> 
         raise StoreForeign(f"{directory} holds no state of a node; name one by --data-dir")
     files = _files_at_rest(path)
     with file_source(path) as source:
-        # An encrypted store has the files as rows, and its directory has none.
+        # An encrypted store has the node's auxiliary files as rows, and its directory has none.
         return _write_backup(source, file, keys, {} if files is None else files or None)
 
 
@@ -71,15 +72,17 @@ def back_up_database(options: SqlOptions, file: Path) -> Copied:
 
 
 def _write_backup(source: Source, file: Path, keys: StorageKeys | None, files: dict[str, bytes] | None) -> Copied:
-    # Two concurrent backups into one file need a draft each. Otherwise the first to finish would rename the other's.
+    # Two concurrent backups into one file need a temporary file each. Otherwise the first to finish would rename the
+    # other's.
     copy = Copy(source, rewritten=OWN_ROWS, keys=keys, files=files)
     return write_file_copy(copy, file, suffix=f".{secrets.token_hex(4)}{COPY}")
 
 
 def _files_at_rest(path: Path) -> dict[str, bytes] | None:
-    """Returns the small files of a stopped node; None if the node runs, or its disk is read-only.
+    """Returns the auxiliary files of a stopped node; None if the node runs, or its disk is read-only.
 
-    It also looks for missing commits, as a start does. That comes first, because other reads make SQLite forget them.
+    It also checks the store for lost commits, as a start does. That comes first, because other reads make SQLite
+    discard the evidence.
 
     Raises:
         CorruptRecord: commits are missing.

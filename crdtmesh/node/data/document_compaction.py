@@ -26,7 +26,10 @@ from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.registry.placement import owner
 
 DELAY_S: Final = 10.0
-"""Delay from a change to the first check, and between checks. Changes within this time are compacted together."""
+"""Delay from a change to the first compaction check, and between checks.
+
+Changes within this time are compacted together.
+"""
 
 STEP_S: Final = 0.5
 """Pause between the steps for a large document. Each step takes up to 0.2 s in a thread."""

@@ -20,7 +20,7 @@ from crdtmesh.persistence.errors import StorageError
 from crdtmesh.persistence.store_files import DATABASE_NAME, read_meta
 from crdtmesh.replication.replica import Replica
 
-# The size of the largest document, which is written in one piece.
+# Free space below which `status` warns: the size of the largest document, which is written in one piece.
 FREE_BYTES_MIN: Final = 64 << 20
 
 _IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
@@ -34,7 +34,7 @@ _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
 
 
 def missed_data(config: NodeConfig, replica: Replica) -> str:
-    """Returns the hint of `data_elsewhere` if the node has no state, and otherwise an empty string.
+    """If the node has no state, returns a hint that names other data directories it may have been meant to use.
 
     The hint is repeated at each start until there is state, because the node of a renamed machine is often started
     several times before anyone reads the log.

@@ -44,7 +44,7 @@ OUTAGE_S: Final = 2.0
 
 
 class NodeStorage:
-    """A node's store and its small files.
+    """A node's store and its auxiliary files (earlier replica ids, peer addresses, HTTP registrations).
 
     Attributes:
         config: the node's settings. After `open`, the name is that of the claimed store, if a store was claimed.
@@ -126,7 +126,11 @@ class NodeStorage:
         logs.event(_LOG, logging.WARNING, condition.event, meaning=text)
 
     def load(self, replica: Replica) -> None:
-        """Loads the store into an empty replica. Then moves the small files to where they belong with this store."""
+        """Loads the store into an empty replica.
+
+        Then moves the node's auxiliary files between the data directory and the store, if this kind of store keeps them
+        in the other place.
+        """
         replica.load(self.store.load(), disk_id=self.store.disk_id)
         self._replica = replica
         try:
@@ -241,7 +245,7 @@ class NodeStorage:
         if isinstance(self.store, SqlStore):
             note = DatabaseNote(self.location, self.config.name, *self.store.position)
             if note != self._note:
-                with contextlib.suppress(OSError):  # the node does not depend on it
+                with contextlib.suppress(OSError):  # the node can start without this file
                     note.write(self.config.data_path)
                 self._note = note
 

@@ -30,7 +30,7 @@ DATABASE_NOTE: Final = "database.json"
 class DatabaseNote(NamedTuple):
     """A note in the data directory of a node that uses a database. The node does not need it to start.
 
-    It lets a start notice that the database was set back, or that the setting `store` was forgotten.
+    It lets a start notice that the database was restored to an older state, or that the setting `store` was forgotten.
     """
 
     url: str

@@ -1,4 +1,4 @@
-"""The socket through which an embedded node tracks its users, and through which they notice when it exits.
+"""The socket through which an embedded node tracks its users (the programs that use it), and they notice its exit.
 
 A user keeps a connection to `run/users.sock` in the data directory for as long as it uses the node. The kernel closes
 the connection however a process ends, so a crashed user needs no cleanup. The node first writes one line of JSON:
@@ -25,7 +25,7 @@ _ANSWER_TIMEOUT_S: Final = 5.0
 
 
 class Hello(NamedTuple):
-    """The greeting that the node sends to a new user.
+    """The greeting that an embedded node sends to each program that starts to use it.
 
     Attributes:
         pid: the node's process id.
@@ -45,7 +45,7 @@ class Hello(NamedTuple):
 
 
 def users_socket_of(data_dir: Path) -> Path:
-    """Returns the path of the socket on which the node of a data directory accepts its users."""
+    """Returns the path of the socket on which the node of a data directory accepts the programs that use it."""
     return data_dir / "run" / "users.sock"
 
 

@@ -20,7 +20,7 @@ import gossip
 from crdtmesh.links import LinkIdentity, LinkManager
 from crdtmesh.links.tcp import Connection
 
-# Nine nodes, each with a name of 128 bytes and an address, take some 2 KiB.
+# Limit on the table of unreachable peers. Nine nodes, each with a name of 128 bytes and an address, take some 2 KiB.
 TABLE_SIZE_BYTES_MAX: Final = 64 * 1024
 
 

@@ -26,8 +26,9 @@ import msgpack
 
 QUERY: Final = "crdtmesh-applied"
 
-# A response has to fit a packet of 1,024 bytes. A run takes 4 bytes for its id and up to 9 for its count, so 64 runs
-# fit. The counts of all further runs are sent as one sum.
+# A response has to fit a packet of 1,024 bytes. It has an event count for each run (one lifetime of a node's process).
+# A run takes 4 bytes for its id and up to 9 for its count, so 64 runs fit. The counts of all further runs are sent as
+# one sum.
 RUNS_MAX: Final = 64
 ID_BYTES: Final = 4
 
@@ -82,7 +83,7 @@ class Lags:
         self._asked_s = float("-inf")
 
     def answer(self) -> bytes:
-        """Returns this node's response to a peer's query."""
+        """Returns this node's applied event counts, in response to a peer's lag query."""
         packed: bytes = msgpack.packb(_short(self._applied()))
         return packed
 
@@ -146,13 +147,16 @@ class Lags:
 
 def _missing(here: Vector, told: Vector) -> int:
     """Returns the number of events that this node has applied and the peer has not."""
-    if b"" in here or b"" in told:  # the vectors may list different runs, so compare only the totals
+    if b"" in here or b"" in told:  # a vector was shortened, so only the totals are comparable
         return max(0, sum(here.values()) - sum(told.values()))
     return sum(max(0, count - told.get(run, 0)) for run, count in here.items())
 
 
 def _short(applied: Vector) -> dict[bytes, int]:
-    """Shortens a vector to fit a packet: the runs with the most events, and the sum of the rest under an empty id."""
+    """Shortens a version vector to fit a packet.
+
+    Keeps the replicas with the most events, and sums up the rest under an empty id.
+    """
     ranked = sorted(applied.items(), key=lambda item: (-item[1], item[0]))
     found = {run[:ID_BYTES]: count for run, count in ranked[:RUNS_MAX]}
     if rest := sum(count for _, count in ranked[RUNS_MAX:]):
@@ -161,7 +165,7 @@ def _short(applied: Vector) -> dict[bytes, int]:
 
 
 def _read(answer: bytes) -> dict[bytes, int] | None:
-    """Returns the vector in a peer's response, or None if it is malformed."""
+    """Returns the version vector in a peer's response, or None if it is malformed."""
     try:
         told = msgpack.unpackb(answer, raw=True)
     except (ValueError, msgpack.UnpackException):

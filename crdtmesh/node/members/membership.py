@@ -110,7 +110,7 @@ class Membership:
             self._agent.set_tags({TAG: tag.encode()})
 
     def link_down(self, peer: str, reason: CloseReason, *, heard_ns: int) -> None:
-        """Records a closed link, and announces this node again if the peer does not know its current start id.
+        """Records a closed link, and announces this node again if the peer does not know that it has restarted.
 
         Such a peer was partitioned while this node was killed and restarted. Without the announcement it would reject
         every link until their next gossip state exchange.
@@ -168,7 +168,7 @@ class Membership:
         self._agent.remove(name)
 
     def starts(self) -> dict[str, str]:
-        """Returns the start id of each present node in hex, including this node."""
+        """Returns the start id (new for each process) of each alive or suspect node in hex, including this node."""
         return {member.name: tag.start_id.hex() for member, tag in self._present()}
 
     def read_only(self) -> set[str]:
@@ -184,7 +184,7 @@ class Membership:
         return {member.name for member, tag in self._present() if tag.is_read_only or tag.is_uncounted}
 
     def abilities(self) -> dict[str, frozenset[Ability]]:
-        """Returns the abilities that each present node announces."""
+        """Returns the optional protocol features that each alive or suspect node announces."""
         return {member.name: tag.abilities for member, tag in self._present()}
 
     def members(self, linked: Mapping[str, int]) -> list[Member]:
@@ -303,7 +303,7 @@ class Membership:
                     interface = known.get(self._agent.local.endpoint.host, interface)
                     await self._update_address(successor(self._agent.local.endpoint.host, interface, known))
             await asyncio.sleep(OWN_CHECK_S)
-            # Most nodes have caught up before the first check, so their tag never changes.
+            # Most nodes have caught up before the first check, so their gossip tag never changes.
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
 
@@ -315,7 +315,7 @@ class Membership:
             self._warnings.lost_address(before)
         else:
             logs.event(_LOG, logging.WARNING, "address.changed", before=before, now=now)
-            # Discovery found no network, but the members are still notified.
+            # If discovery finds no network at the new address, the members are still notified of the move.
             with contextlib.suppress(gossip.GossipError):
                 await self._agent.move(now)
 

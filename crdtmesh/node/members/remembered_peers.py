@@ -1,6 +1,6 @@
 """Peer cache: addresses of the last run's peers, so that a restarted node finds the mesh without its join list.
 
-The cache is one of the node's small files, and is rewritten one second after the members change. Its addresses are
+The cache is one of the node's auxiliary files, and is rewritten one second after the members change. Its addresses are
 treated like candidates from discovery: they are not trusted, and a stale address is retried less and less often.
 `leave` deletes the cache.
 """
@@ -24,8 +24,9 @@ from crdtmesh.persistence.node_files import PEERS, NodeFiles
 
 _LOG: Final = logging.getLogger(__name__)
 
-# One responding peer is enough, and 64 make that likely. A larger mesh stores the first peers by name, so that changes
-# among the other peers cause no write. A name and its address take about 100 bytes.
+# Limit on the peer addresses that are cached for the next start. One responding peer is enough, and 64 make that
+# likely. A larger mesh stores the first peers by name, so that changes among the other peers cause no write. A name and
+# its address take about 100 bytes.
 PEERS_MAX: Final = 64
 
 # Members that join at about the same time cause only one write.

@@ -24,7 +24,10 @@ from crdtmesh.replication.replica import Replica
 _LOG = logging.getLogger(__name__)
 
 TRANSFER_TIMEOUT_S: Final = 5.0
-"""A transfer takes two round trips and a commit, unless there are tens of thousands of counters."""
+"""Timeout for transferring counter rights to a peer.
+
+A transfer takes two round trips and a commit, unless there are tens of thousands of counters.
+"""
 
 _ASK_TIMEOUT_NS: Final = 1_000_000_000
 
@@ -33,9 +36,9 @@ _AT_ONCE: Final = 256
 
 
 async def transfer_rights(engine: Engine, peers: Iterable[str], *, wall_ms: int) -> int:
-    """Transfers all rights of this node to the first peer that responds. Returns the number of counters.
+    """Transfers this node's bounded-counter rights to the first peer that responds. Returns the number of counters.
 
-    Returns 0 if no peer confirms the transfer. Rights that were not transferred can be reclaimed by a later run.
+    Returns 0 if no peer confirms the transfer. Rights that were not transferred can be reclaimed after a restart.
     """
     own = engine.replica.replica_id.hex()
     rights = held(engine.replica, {own}).get(own)

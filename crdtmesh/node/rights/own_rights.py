@@ -39,14 +39,18 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Replica ids of earlier runs that are remembered. Each start without a majority adds an id to the chain of claims.
+# How many replica ids of this node's earlier processes are remembered, to reclaim their bounded-counter rights. Each
+# start without a majority adds an id whose rights cannot be reclaimed yet.
 RUNS_MAX: Final = 64
 
 _TIMEOUT_MS: Final = 5_000
 _RETRY_S: Final = 0.5
 
 STARTUP_WAIT_S: Final = 5.0
-"""How long after the start updates wait for reclaimed rights. By then a majority has responded or is unavailable."""
+"""How long after startup a counter update waits for rights to be reclaimed from this node's earlier processes.
+
+By then a majority has responded or is unavailable.
+"""
 
 _PREFIX: Final = "rights\x1f"
 
@@ -55,13 +59,14 @@ _AT_ONCE: Final = 256
 
 
 class NotAgreed(Exception):
-    """The outcome of a claim is unknown. It is safe to retry."""
+    """The outcome of claiming an earlier process's counter rights is unknown. It is safe to retry."""
 
 
 def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
-    """Records this run's replica id, and returns the ids of earlier runs in hexadecimal, oldest first.
+    """Records this process's replica id, and returns the ids of the node's earlier processes in hex, oldest first.
 
-    Call it before serving clients. If the node is killed, the rights of an unrecorded id are not recovered.
+    Call it before serving clients. If the node is killed, the bounded-counter rights of an unrecorded id are not
+    recovered.
     """
     earlier = _read(files)
     _write(files, [*earlier, replica_id.hex()])
@@ -69,9 +74,9 @@ def begin_run(files: NodeFiles, replica_id: bytes) -> list[str]:
 
 
 def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], bool]) -> None:
-    """Removes this run from the list if its start failed and it holds neither rights nor a claim.
+    """Forgets this process's replica id if its start failed and it neither holds nor has claimed counter rights.
 
-    Otherwise repeated failed starts, for example while a port is taken, would push out the runs that do hold rights.
+    Otherwise repeated failed starts, for example while a port is taken, would push out the ids that do hold rights.
     """
     own = replica.replica_id.hex()
     if not (has_started() or held(replica, {own}) or _has_claimed(replica, own)):
@@ -96,7 +101,7 @@ def _write(files: NodeFiles, replica_ids: Sequence[str]) -> None:
 
 
 class OwnRights:
-    """Reclaims the rights of earlier runs. Updates that lack those rights wait for the recovery.
+    """Reclaims the bounded-counter rights of this node's earlier processes. Updates that lack them wait.
 
     Args:
         earlier: the result of `begin_run`.
@@ -125,7 +130,7 @@ class OwnRights:
         self._recovery.cancel()
 
     async def _keep_taking_back(self) -> None:
-        """Reclaims the rights of earlier runs as soon as this node has caught up and a majority responds."""
+        """Reclaims the counter rights of earlier processes once this node has caught up and a majority responds."""
         await self._wanted.wait()
         calls = PendingCalls(self._engine)
         while True:
@@ -145,7 +150,7 @@ class OwnRights:
 
 
 async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str]) -> int:
-    """Reclaims the rights of earlier runs, and returns the number of counters.
+    """Reclaims the bounded-counter rights of this node's earlier processes, and returns the number of counters.
 
     Args:
         calls: submits updates to the engine.
@@ -176,7 +181,7 @@ async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str])
 
 
 async def _reclaim(calls: PendingCalls, counters: Iterable[EntryKey], gone: str) -> None:
-    """Reclaims the rights of one run. The updates go through the mailboxes of the counters' actors."""
+    """Reclaims the rights of one earlier process. The updates go through the mailboxes of the counters' actors."""
     claim = (Operation("reclaim", (gone,)),)
     updates = [Update(key, claim, timeout_ms=_TIMEOUT_MS, wants_value=False) for key in counters]
     for reply in await asyncio.gather(*map(calls.update, updates)):
@@ -186,7 +191,10 @@ async def _reclaim(calls: PendingCalls, counters: Iterable[EntryKey], gone: str)
 
 
 async def _is_won(calls: PendingCalls, gone: str, own: str, won: set[str]) -> bool:
-    """Tries to claim a replica id. Returns True if this run holds the claim, or a run that it has claimed does."""
+    """Tries to become the only process that may reclaim the counter rights of an earlier replica id.
+
+    Returns True if this process holds that claim, directly or through an earlier process that it has claimed.
+    """
     key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE)
     claim = Operation("compare_and_set", (None, own))
     kind, payload = _require_done(await calls.update(Update(key, (claim,), timeout_ms=_TIMEOUT_MS)))
@@ -203,6 +211,6 @@ def _require_done(reply: Reply | CallFailure) -> Reply:
 
 
 def _has_claimed(replica: Replica, replica_id: str) -> bool:
-    """Returns whether this run holds the claim to an earlier run."""
+    """Returns whether this process has won the claim to the counter rights of an earlier process."""
     claims = (replica.read(key) for key in replica.keys(MESH_SYSTEM, _PREFIX, type_name=OPAQUE_TYPE))
     return any(claim is not None and claim.value() == replica_id for claim in claims)

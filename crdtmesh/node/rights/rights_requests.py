@@ -34,7 +34,7 @@ ASKED_MAX: Final = 4_096
 
 
 class RightsRequests:
-    """Sends this node's requests for rights, and serves the requests of other nodes.
+    """Sends this node's requests for bounded-counter rights, and serves the requests of other nodes.
 
     Args:
         own: recovers the rights of this node's earlier runs; each request also triggers it.
@@ -61,7 +61,7 @@ class RightsRequests:
         self._update(EntryKey(MESH_SYSTEM, f"{_PREFIX}{key.system}\x1f{key.key}", "LWWRegister"), "set", request)
 
     def changed(self, key: EntryKey) -> None:
-        """Transfers half of this node's rights if the changed entry is another node's request."""
+        """Transfers half of this node's rights to a counter if the changed entry is another node's request."""
         if key.system != MESH_SYSTEM or not key.key.startswith(_PREFIX):
             return
         view = self._engine.replica.read(key)

@@ -41,10 +41,11 @@ if TYPE_CHECKING:
 
 _LOG: Final = logging.getLogger(__name__)
 
-# A month outlasts a holiday, and is a twelfth of the default validity of a certificate.
+# How long before a certificate expires the node warns. A month outlasts a holiday, and is a twelfth of the default
+# validity of a certificate.
 EXPIRY_WARNING_DAYS: Final = 30
 
-# Checking four files takes about 20 us.
+# How often the credential files are checked for changes. Checking four files takes about 20 us.
 WATCH_INTERVAL_S: Final = 2.0
 
 SECRET_SIZE_BYTES_MIN: Final = 16

@@ -38,8 +38,8 @@ CONTACT_S: Final = 3.0
 # A node without a join list that has found no peers after this time becomes ready without their state.
 REACH_S: Final = 0.5
 
-# How long to wait for a known member without a link. Its port may be blocked, or it may have just stopped, in which
-# case it has been declared dead by then.
+# How long a new node waits for a gossip member to which it has no link. Its port may be blocked, or it may have just
+# stopped, in which case it has been declared dead by then.
 UNLINKED_S: Final = 10.0
 
 _AGAIN_S: Final = 0.05
@@ -63,7 +63,7 @@ class Bootstrapper:
         is_empty: whether this node started without state.
 
     Attributes:
-        values_yielded: how many values lost their ballot when this node yielded.
+        values_yielded: how many values lost their ballot when this node dissolved its own mesh to join another.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class Bootstrapper:
 
     @property
     def status(self) -> BootstrapStatus:
-        """This node's bootstrap status."""
+        """This node's bootstrap status, which linking nodes compare to decide which of them joins the other's mesh."""
         found = self._bootstrap.status()
         return INVITED if found.is_new and self._invitation.by else found
 
@@ -150,11 +150,14 @@ class Bootstrapper:
     # --- links
 
     def capabilities(self) -> Sequence[str]:
-        """The capabilities for the hello of a link."""
+        """This node's bootstrap status, encoded as capabilities for the handshake of a peer link."""
         return self.status.capabilities()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
-        """Handles the capabilities in a peer's hello. Returns the reason to reject the link, or "" to accept it."""
+        """Handles the bootstrap status in a peer's handshake.
+
+        Returns the reason to reject the link, or "" to accept it.
+        """
         theirs, own = status_in(capabilities), self.status
         if own.yields_to(theirs):
             if self._bootstrap.is_sole_voter:
@@ -162,8 +165,8 @@ class Bootstrapper:
                     self._is_yielding = True
                     asyncio.get_running_loop().call_soon(self._yield_to, peer)
                 return "this node must first dissolve its own mesh to join the peer's"
-            # This node only replicates a single-node mesh, whose voter decides for both. That mesh may have gained
-            # voters meanwhile.
+            # This node is in a mesh whose only voter is another node, and only that voter may dissolve the mesh. The
+            # mesh may have gained voters meanwhile.
             if theirs.step < SEVERAL or any(own.first_voter == each.first_voter for each in self._linked.values()):
                 return f"{own.first_voter!r} must first dissolve its own mesh to join the peer's"
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:

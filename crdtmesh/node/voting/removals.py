@@ -144,7 +144,9 @@ class Removals:
             return
 
     async def _record_removal(self, node: str, voters: VoterList) -> tuple[Ballot | None, str]:
-        """Records a removal at a majority of `voters`. Returns the ballot and the node to remove, or "" to retry.
+        """Records a voter's removal at a majority of `voters`.
+
+        Returns the ballot and the node to remove, or "" to retry.
 
         If the register holds an unfinished removal, that removal is recorded and returned instead of `node`.
         """

@@ -120,7 +120,10 @@ class Voters:
         return sorted(self._replica.voter_list().lost)
 
     def systems_of(self, node: str) -> list[str]:
-        """Returns the systems that list a node as a voter, or `_mesh` for an unlisted node that recovery waits for."""
+        """Returns the systems that list a node as a voter.
+
+        Returns `_mesh` for an unlisted peer that this node waits for because it may be a voter.
+        """
         listed = [system for system in self._systems() if node in self.of(system)]
         return listed or [MESH_SYSTEM] * (node in self._replica.voter_list().awaited)
 
@@ -128,8 +131,8 @@ class Voters:
         """Removes a node from all voter lists without coordination. Returns the systems that listed it.
 
         `removals` is responsible for ordering removals. The mesh's list is changed last, because its voters vote in
-        every system. A node that recovery is merely waiting for is recorded as a non-voter, until it corrects that
-        itself.
+        every system. An unlisted peer that is only awaited as a possible voter is recorded as a non-voter, until it
+        corrects that itself.
         """
         listed = self.systems_of(node)
         if node in self._replica.voter_list().awaited:
@@ -155,7 +158,7 @@ class Voters:
         was_listed, self._versions = self._is_listed, versions
         self._is_listed = self.node in self.of(MESH_SYSTEM)
         if self._is_listed and not was_listed:
-            for system in self._replica.systems():  # they may have changed before there were voters
+            for system in self._replica.systems():  # a system may have had entries before there were voters
                 self.changed(system)
         if self._is_listed or not self._votes:
             self._update_non_voters()

@@ -14,7 +14,7 @@ from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Warnings stored for each condition. A flood beyond this shows in the counters of `status`.
+# Limit on the warnings stored for each kind of problem. A flood beyond this shows in the counters of `status`.
 WARNINGS_MAX: Final = 16
 LOGGED_PER_S: Final = 0.1
 

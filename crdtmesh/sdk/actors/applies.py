@@ -24,7 +24,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 _MARK: Final = "__crdtmesh_applies__"
 
 UNFOLDED: Final = object()
-"""The value of `Journal.folded` while the turn has not emitted any event."""
+"""Placeholder for a turn's event-sourced state (`Journal.folded`) until the turn emits its first event."""
 
 _SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
@@ -82,7 +82,7 @@ class Applier(NamedTuple):
             ) from None
 
     def read(self, type_url: str, payload: bytes) -> Any:
-        """Decodes an event of the present class.
+        """Decodes an event that was encoded by the current version of its class.
 
         Raises:
             StateUnreadable: the bytes do not fit the class.
@@ -96,7 +96,7 @@ class Applier(NamedTuple):
 
 
 Appliers = Mapping[str, Applier]
-"""Appliers, keyed by the present and the earlier names of the event classes."""
+"""The `@applies` methods of an actor, keyed by the present and earlier names of their event classes."""
 
 NO_APPLIERS: Final[Appliers] = MappingProxyType({})
 

@@ -25,7 +25,7 @@ from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.errors import DefinitionError
 
 MISSING: Final = inspect.Parameter.empty
-"""No payload, or no default."""
+"""Marks a call without a payload, or a parameter without a default."""
 
 _PLAIN: Final = (str, int, float, bool, bytes, list, dict)
 """If the parameter after `self` has one of these types, it cannot be the context: the method has omitted `ctx`."""

@@ -44,8 +44,8 @@ def _class_check(kind: Any) -> Check:
 def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
     """Decodes the result of a call, and converts it to `kind` unless that is `Any`.
 
-    `may_repeat` is for calls with an operation id. A deduplicated retry may have no stored result, and then returns
-    None regardless of `kind`.
+    `may_repeat` is for calls with an operation id (idempotency key). A deduplicated retry may have no stored result,
+    and then returns None regardless of `kind`.
     """
     if may_repeat and payloads.is_nothing(type_url):
         return cast("AnswerT", None)

@@ -35,7 +35,7 @@ class _Scope(NamedTuple):
 
 
 def check_for(annotation: Any, *, is_result: bool = False) -> Check:
-    """Returns the check for one annotation.
+    """Returns a function that validates and converts a JSON value for one annotation.
 
     Args:
         annotation: as `typing.get_type_hints` returns it.
@@ -192,7 +192,7 @@ def _any_of(checks: tuple[Check, ...], annotation: Any) -> Check:
             except Mismatch:
                 continue
         if is_optional:
-            # repeat the check of the type other than None, because its error names the wrong field or format
+            # for `X | None`, repeat the check of `X`, because its error names the wrong field or format
             return checks[named[0] is type(None)](value)
         raise _mismatch(str(annotation).replace("typing.", ""), value)
 

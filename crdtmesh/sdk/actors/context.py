@@ -63,7 +63,7 @@ class Context(Generic[StateT]):
         caller: the calling actor; None if the caller is not an actor.
         asks: used by the host: the effects, broadcast, pipe or forward that the turn requested.
         response: used by the host: the headers and trailers of the response.
-        calls: used by the host: makes the calls of `actor`; None if the action cannot await them.
+        calls: used by the host: makes calls to other actors; None if the action cannot await them.
         steps: used by the host: receives the reports of `progress`; None unless the call is a job.
         shutdown: set when the host or its node begins to shut down; None outside of a host.
         journal: used by the host: the events that the turn emits; None for an actor without a history.
@@ -205,7 +205,7 @@ class Context(Generic[StateT]):
             event: a dataclass or a protobuf message.
 
         Raises:
-            TypeError: the actor has no history, or no method takes the event.
+            TypeError: the actor has no history, or no `@applies` method takes the event.
             ValueError: this turn has 1,024 events already.
         """
         if self.journal is None:
@@ -231,7 +231,7 @@ class Context(Generic[StateT]):
             actor: the actor's name, which may be this actor.
             action: the action to call.
             payload: a plain value, a dataclass or a protobuf message; None is no argument.
-            parent: the template that it is an instance of; it is spawned if necessary.
+            parent: the template of the target actor; the actor is spawned from this template if it does not exist.
             at: when to make the call, with a time zone; None for immediately. This makes the call durable.
             delay: in seconds, instead of a time.
             keep: makes the call durable without delaying it; the same as `delay=0`.
@@ -313,7 +313,7 @@ class Context(Generic[StateT]):
         Args:
             topic: a topic in this actor's system.
             payload: as in `effect`.
-            action: the action that subscribers run instead of the action that they declared; empty for theirs.
+            action: the action that subscribers run instead of their declared action; empty for no override.
             keep: makes the message durable.
             answers: an action of this actor that is called with each subscriber's result for a durable message. There,
                 `ctx.caller` is the subscriber, and `ctx.failure` says why the message became a dead letter.
@@ -332,7 +332,7 @@ class Context(Generic[StateT]):
             actor: an actor of this system.
             action: the action to call.
             result: the value that this action returns, and the other actor gets as its argument.
-            parent: the template that the other is an instance of; it is spawned if necessary.
+            parent: the template of the target actor; the actor is spawned from this template if it does not exist.
 
         Returns:
             The result.
@@ -346,7 +346,7 @@ class Context(Generic[StateT]):
         Args:
             actor: an actor of this system, whose result goes to the caller.
             action: the action to call.
-            parent: the template that the other is an instance of; it is spawned if necessary.
+            parent: the template of the target actor; the actor is spawned from this template if it does not exist.
         """
         self._asked().forward(actor, action, parent)
 

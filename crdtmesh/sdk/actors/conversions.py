@@ -32,7 +32,7 @@ _ERRORS_SHOWN: Final = 3
 
 
 def conversion_for(kind: type) -> Check | None:
-    """Returns the check for one of the types of this module, or None for any other type."""
+    """Returns the validator for a type that JSON lacks, such as a date, UUID or enum; None for other types."""
     if issubclass(kind, enum.Enum):
         return _member_of(kind)
     return _model_of(kind) if payloads.is_model(kind) else _CHECKS.get(kind)

@@ -37,8 +37,8 @@ class Marks:
         timer_ms: the period of its timer; None if it has no timer.
         crons: its cron schedules. Each occurrence runs once in the mesh.
         topics: the topics to which it subscribes.
-        follows: the sources of the projection, each with its `from_start` flag.
-        followed_as: the earlier names that `follows` was given.
+        follows: the actors or templates whose events it consumes, each with its `from_start` flag.
+        followed_as: the method's earlier names, from `@follows(was=...)`.
         is_in_order: durable messages are delivered one at a time, in order.
     """
 
@@ -67,7 +67,8 @@ def action(
     """Marks a synchronous or `async` method `(self, ctx, ...)` as an action.
 
     A synchronous action runs on the host's event loop, so it must not block. The result goes to the caller. An action
-    that yields produces a response stream for a contract's method, and each step between two `yield`s is a turn.
+    that yields produces a response stream for a method of a user's gRPC service, and each step between two `yield`s is
+    a turn.
 
     Args:
         function: the method.

@@ -33,7 +33,7 @@ class RequestedEffects:
     Attributes:
         workflow: all of these, as Spawn's `Workflow` message.
         keeps_broadcast: whether the broadcast is durable.
-        answers: the broadcast's reply action, followed by its message id if it has one.
+        answers: the action that receives subscribers' results, followed by the broadcast's message id if it has one.
     """
 
     __slots__ = ("answers", "keeps_broadcast", "workflow")

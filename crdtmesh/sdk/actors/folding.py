@@ -33,12 +33,12 @@ class RebuildRefused(Exception):
 
 
 class _Replay:
-    """One pass over a history.
+    """Rebuilds an actor's state by applying the events of its history in order.
 
     Attributes:
         state: the result so far.
         count: the number of events applied.
-        loss: describes a change that `state` lacks; empty if it lacks none.
+        loss: describes a state change that no event records, so that `state` lacks it; empty if there is none.
         has_history: False if the actor has never had an event.
     """
 
@@ -85,7 +85,7 @@ class _Replay:
 def folding_methods(
     kind: OpaqueType, initial: tuple[str, bytes], appliers: Appliers
 ) -> Mapping[str, Callable[..., Any]]:
-    """Returns the built-in actions for a class, by name.
+    """Returns the built-in actions that replay or convert the events of an event-sourced actor, by name.
 
     Args:
         kind: the type of the state.

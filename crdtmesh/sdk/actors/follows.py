@@ -45,7 +45,7 @@ class _EventClasses:
         self.names = tuple(sorted(self._readers))
 
     def reader(self, name: str) -> EventReader | None:
-        """Returns the reader for a stored name, or None if the handler does not take such events."""
+        """Returns the reader for history events stored under this class name; None if the handler ignores them."""
         if name not in self._readers and name not in self._ignored:
             kinds = list(self._kinds)
             for kind in kinds:
@@ -58,7 +58,7 @@ class _EventClasses:
         return self._readers.get(name)
 
     def has_upcaster(self) -> bool:
-        """Returns whether one of the classes, or of the subclasses defined so far, has an upcaster."""
+        """Returns whether one of the classes, or of the subclasses defined so far, has an `upcast=` function."""
         kinds = list(self._kinds)
         for kind in kinds:
             kinds += kind.__subclasses__()

@@ -217,7 +217,7 @@ def _reachable(name: str, definitions: Mapping[str, Any]) -> list[Any]:
 
 
 def _placed(schema: Any, places: Mapping[str, str]) -> Any:
-    """Returns a copy of a schema with each `$ref` rewritten by `places`.
+    """Returns a copy of a schema in which each `$ref` is replaced by its new target from `places`.
 
     Pydantic's `discriminator` entries are dropped, because they also hold references.
     """

@@ -1,4 +1,4 @@
-"""The type of a check, and the error that it raises."""
+"""The type of a function that checks a value against an annotation, and the error that it raises."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class Mismatch(ValueError):
 
 
 Check: TypeAlias = Callable[[Any], Any]
-"""Returns the value as the handler gets it, or raises `Mismatch`."""
+"""Validates a value against an annotation. Returns it converted for the handler, or raises `Mismatch`."""
 
 
 def mismatch(expected: str, value: Any) -> Mismatch:

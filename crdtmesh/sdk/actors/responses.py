@@ -22,9 +22,10 @@ class Response:
     """Headers and trailers of one call.
 
     Attributes:
-        is_contract_call: whether the caller receives them, which is the case if it called through a contract.
-        headers: sent with the next answer.
-        trailers: sent after the last answer.
+        is_contract_call: whether the caller receives them, which is the case if it called through a contract (a user's
+            gRPC service).
+        headers: sent with the next response message.
+        trailers: sent after the last response message.
     """
 
     __slots__ = ("headers", "is_contract_call", "trailers")
@@ -40,7 +41,7 @@ class Response:
         return bool(self.headers or self.trailers)
 
     def put(self, fields: dict[str, str], name: str, value: str | bytes) -> None:
-        """Sets a field.
+        """Sets a header or trailer in `fields`.
 
         Raises:
             ValueError: the name or value is invalid, or the fields exceed the size limit.
@@ -75,11 +76,12 @@ def read_headers(text: str) -> Mapping[str, str]:
 
 
 def put(item: pb.StreamItem, answer: Any, response: Response | None) -> None:
-    """Puts what an action returned or yielded, which may be a `StatusError`, into a response message.
+    """Puts `answer`, the value or `StatusError` that an action returned or yielded, into a response message.
 
     Raises:
         PayloadError: the answer can't be serialized.
-        StatusError: the answer is a status, and the caller did not use a contract.
+        StatusError: `answer` is a `StatusError`, and the call did not come through a user's gRPC service, so no gRPC
+            status can be sent.
     """
     if not isinstance(answer, StatusError):
         item.value.type_url, item.value.value = payloads.encode(answer)
@@ -98,7 +100,8 @@ def answered(response: Response | None, result: Any, *, is_delegated: bool) -> A
         is_delegated: whether the call is piped or forwarded to another actor.
 
     Raises:
-        StatusError: the result is a status that cannot be delivered as such.
+        StatusError: the result is a `StatusError`, and the call is delegated or did not come through a user's gRPC
+            service.
     """
     is_status = isinstance(result, StatusError)
     if type(result) is pb.StreamItem or not (is_status or (response is not None and response.has_fields)):
@@ -114,7 +117,7 @@ def answered(response: Response | None, result: Any, *, is_delegated: bool) -> A
 
 
 def refused(response: Response | None, error: BaseException) -> pb.StreamItem | None:
-    """Returns the response message for a raised `StatusError`, if the call came through a gRPC contract.
+    """Returns the response message for a raised `StatusError`, if the call came through a user's gRPC service.
 
     Returns None in all other cases, which are reported as ordinary failures.
     """

@@ -1,4 +1,4 @@
-"""`StatusError`, with which an action returns a gRPC status to the callers of its contract."""
+"""`StatusError`, with which an action returns a gRPC status to callers of a user's `.proto` service."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ DETAILS_SIZE_BYTES_MAX: Final = 2 * 1024
 
 
 class StatusError(Exception):
-    """An error with a gRPC status, for callers that use a contract by gRPC, Connect, gRPC-Web or HTTP.
+    """An error with a gRPC status, for callers of a contract (a user's `.proto` service).
 
         raise StatusError("not_found", f"no item {name!r}")
 

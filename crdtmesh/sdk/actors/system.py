@@ -55,14 +55,14 @@ class ActionSpec:
         signature: its parameters.
         call: takes the object, the context and the bound arguments in the signature's order.
         is_async: whether `call` returns a coroutine.
-        is_stream: whether `call` returns a generator, which yields the answers.
+        is_stream: whether `call` returns a generator, which yields the responses.
         reads_requests: whether its argument is a stream of requests.
         timer_ms: the period of its timer; None if it has no timer.
         limit: how many jobs of the action one host runs at once; None for the node's default.
         retry: the retry policy; None for the default.
         crons: its cron schedules. Each occurrence runs once in the mesh.
         topics: the topics to which it subscribes.
-        follows: the sources of the projection, each with its `from_start` flag.
+        follows: the actors or templates whose events it consumes as a projection, each with its `from_start` flag.
         events: the names of the event classes that the projection accepts; empty for all.
         followed_as: the projection's earlier names.
         is_in_order: durable messages are delivered one at a time, in order.
@@ -102,7 +102,7 @@ class ActorSpec:
     Attributes:
         name: unique in its system.
         actor_class: instantiated in each host process, without arguments.
-        state: the class of its live state, or the type of its opaque state; None for a stateless actor.
+        state: the class of its CRDT state, or the type of its opaque (single-writer) state; None for a stateless actor.
         actions: by name.
         is_template: instances are spawned from it.
         initial: the type URL and bytes of the initial opaque state.
@@ -256,7 +256,7 @@ def _checked_name(what: str, name: str) -> str:
 
 
 class _Options(NamedTuple):
-    """The checked options of one declaration; see `ActorSpec`."""
+    """The validated options of one `@system.actor(...)` declaration; see `ActorSpec`."""
 
     state: type[LiveState] | OpaqueType | None
     initial: tuple[str, bytes]

@@ -18,7 +18,7 @@ P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 """The method's result: a coroutine if it is `async`."""
 Answer_co = TypeVar("Answer_co", covariant=True)
-"""The answer that a caller gets."""
+"""The action's result as a caller gets it, after any `await`."""
 A = TypeVar("A")
 
 

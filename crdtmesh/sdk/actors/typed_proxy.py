@@ -48,7 +48,7 @@ def declared_ref(actor_class: type, name: str, parent: str = "") -> ActorRef:
 
 
 class Caller(Protocol):
-    """The part of either client that a proxy needs."""
+    """The part of the asyncio client or the blocking client that an actor proxy needs."""
 
     @property
     def invoke(self) -> Callable[..., Any]:

@@ -28,9 +28,9 @@ async def watched(
     Raises:
         CallError: a call was refused, or no node was reachable for too long.
     """
-    # Whether the node has called `on_open` and it still holds. A node that shuts down cleanly does not call
-    # `on_cancel`, so `on_open` need not be repeated at the next node. After a broken connection it must be repeated,
-    # because the node may have survived and called `on_cancel`.
+    # Whether a node has called the `on_open` action, and `on_cancel` cannot have undone it since. A node that shuts
+    # down cleanly does not call `on_cancel`, so `on_open` need not be repeated at the next node. After a broken
+    # connection it must be repeated, because the node may have survived and called `on_cancel`.
     is_announced = False
 
     async def open_call(failure: CallError | None) -> Any:

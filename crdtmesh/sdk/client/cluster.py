@@ -63,7 +63,7 @@ class OpenCall:
     """A call that has no reply yet.
 
     Attributes:
-        system, actor, action: the target of the call; without an action, an update of the state from outside.
+        system, actor, action: the target of the call; without an action, a client's direct update of the actor's state.
         phase: "waiting" for its turn, "running" in a host, "passed on" (forwarded) to another node, or "confirming"
             until its changes are on disk.
         node: the node that it was forwarded to, if any.
@@ -335,7 +335,7 @@ class Explanation:
         system, key, type_name: identify the entry.
         shard: the number of its shard.
         found: whether the entry has state.
-        version: grows with every change in this run of the node; 0 if there never was such an entry.
+        version: grows with every change since the node started; 0 if there never was such an entry.
         value: the entry's value.
         size_bytes: the size of the entry's canonically encoded store.
         fingerprint: a hash of that encoding in hex; equal on nodes that hold the same state.
@@ -417,6 +417,6 @@ async def members_of(unary: Unary, timeout: float | None) -> list[Member]:
 
 
 async def status_of(unary: Unary, digests: bool, timeout: float | None) -> NodeStatus:
-    """Asks for the node's own state."""
+    """Asks the node for its status."""
     response = await unary("Cluster.Status", cluster_pb2.StatusRequest(digests=digests), timeout)
     return read(NodeStatus, response)

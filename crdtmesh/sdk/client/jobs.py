@@ -114,7 +114,7 @@ class Job(OfBoth[AnyMode]):
             if loop.time() >= until_s:
                 message = f"job {self.id} is still {state.phase}; ask for its result later"
                 raise CallTimeout(message, outcome="unknown")
-            # for older nodes, which ignore `until_end` and respond when the version differs from `seen`
+            # Older nodes ignore `until_end`, and respond as soon as the job's version differs from `seen`.
             request.seen = state.version
         if state.phase == "failed":
             raise error_in(state)

@@ -157,7 +157,7 @@ class KeptCallMethods(OfBoth[Mode]):
             argument: as for `send`.
             cron: minute, hour, day, month and weekday, or a name such as `@daily` or `@every 90s`.
             zone: the time zone of `cron`.
-            parent: the template that the actor is an instance of; it is spawned if necessary.
+            parent: the actor's template; the actor is spawned from it if it does not exist.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.
 
@@ -184,7 +184,7 @@ async def kept_calls_of(unary: Unary, limit: int, timeout: float | None) -> Kept
 
 
 def read_call(call: pb.KeptCall) -> KeptCall:
-    """Converts one row of the node's list."""
+    """Converts one row of the node's list of durable calls."""
     actor = call.actor
     return read(KeptCall, call, system=actor.system, actor=actor.name, parent=actor.parent, argument=_argument(call))
 

@@ -110,7 +110,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
                 means no argument. To pass null, use a proxy: `client.actor("shops", "till").set(None)`.
-            parent: the template that the actor is an instance of; it is spawned if necessary.
+            parent: the actor's template; the actor is spawned from it if it does not exist.
             timeout: in seconds; the client's default if None.
             metadata: passed on to the handler.
             write: the consistency level of the call's changes: "local", "to(n)", "majority" or "all". The default is
@@ -275,7 +275,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             topic: the topic.
             name: the name of a subscription that outlives this program, until `unsubscribe`; empty for none.
             in_order: with a name: one program gets one message at a time, in order, and the others stand by.
-            patience: as for `watch`.
+            patience: the reconnect timeout in seconds, as for `watch`.
             returns: the class of the messages' values.
 
         Raises:
@@ -487,7 +487,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
                 someone is watching. It is called again after a reconnect, so it must be idempotent.
             on_cancel: an action to call once when the iterator is closed or this client disappears. It is not called if
                 the watch fails or the node stops.
-            patience: as for `watch`.
+            patience: the reconnect timeout in seconds, as for `watch`.
             returns: the class of the results.
 
         Raises:
@@ -521,7 +521,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             system: the actor system.
             key: the entry's key.
             type_name: may be left out when only one type exists under the key.
-            parent: the template, when it is the state of an instance.
+            parent: the actor template, if the entry is the state of one of its instances.
             peer: a linked node whose view of the entry is returned in the field `peer`.
             timeout: in seconds; the client's default if None.
 
@@ -586,7 +586,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
                 means no argument.
-            parent: the template that the actor is an instance of; it is spawned if necessary.
+            parent: the actor's template; the actor is spawned from it if it does not exist.
             at: when to make the call, with a time zone; None for now.
             delay: in seconds, instead of a time.
             call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
@@ -638,7 +638,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             action: name of the action.
             argument: a plain value, a dataclass or a protobuf message; a dict is passed as keyword arguments, and None
                 means no argument.
-            parent: the template that the actor is an instance of; it is spawned if necessary.
+            parent: the actor's template; the actor is spawned from it if it does not exist.
             job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
             priority: among the waiting jobs of this action at one node, a higher priority starts first.
             result_ttl: how long the result is stored: "12h", or seconds; a day if None.

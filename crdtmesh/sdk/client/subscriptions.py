@@ -60,7 +60,7 @@ class ChannelMessage(_Sent):
         """Acknowledges the message, so that it is not redelivered. The synchronous client needs no `await`.
 
         Args:
-            answer: passed to the publisher, if it named a reply action.
+            answer: passed to the publishing actor, if it asked for results with `broadcast(answers=...)`.
 
         Raises:
             PayloadError: the answer cannot be encoded.
@@ -163,7 +163,7 @@ class _ConsumeStream:
         await asyncio.wait([self._writer], timeout=_CLOSE_S)
 
     def cancel(self) -> None:
-        """Ends the call at once. The node redelivers all messages that it has no answer to."""
+        """Ends the call at once. The node redelivers all messages that were neither accepted nor rejected."""
         self._writer.cancel()
         self._call.cancel()
 

@@ -28,7 +28,7 @@ _REASONS: Final[Mapping[int, SnapshotReason]] = {1: "first", 2: "other_node", 3:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetChange:
-    """The difference between a set and the value that was shown before."""
+    """The difference between a watched set and its value in the previous watch event."""
 
     added: tuple[PlainValue, ...] = ()
     removed: tuple[PlainValue, ...] = ()
@@ -36,7 +36,7 @@ class SetChange:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MapChange:
-    """The difference between a map and the value that was shown before.
+    """The difference between a watched map and its value in the previous watch event.
 
     Attributes:
         added: keys that are new, with their values.
@@ -174,7 +174,7 @@ class _Shown:
         elif event.change is None:
             self._sets.pop(entry, None)
             self._values.pop(entry, None)
-            # remember only possible sets and maps; other values are always sent in full
+            # remember only values that may be sets or maps; other values are always sent in full
             if type(event.value) in (tuple, dict):
                 self._values[entry] = event.value
         elif entry in self._values or self._is_snapshot_seen:

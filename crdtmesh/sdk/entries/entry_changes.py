@@ -13,11 +13,12 @@ from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, state_pb2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EntryChange:
-    """One change.
+    """One recent change of a replicated entry.
 
     Attributes:
         at_ms: when it reached the queried node, in milliseconds since 1970.
-        nodes: the nodes that made the change. A run that has ended is shown by the first digits of its replica id.
+        nodes: the nodes that made the change. A node process that has ended is shown by the first digits of its replica
+            id.
         was_there, is_there: whether the entry existed before and after the change.
         before, after: the entry's values; None if it did not exist.
         is_known: whether the node knows the four fields above.

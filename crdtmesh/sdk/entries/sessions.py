@@ -23,16 +23,16 @@ class Session:
         self._tokens: dict[str, list[str]] = {}
 
     def tokens(self, system: str) -> list[str]:
-        """Returns the tokens that a read of this system must wait for, oldest first."""
+        """Returns the session tokens (replication positions) that a read of this system must wait for, oldest first."""
         return list(self._tokens.get(system, ()))
 
     def saw(self, system: str, token: str, *, before: Collection[str] | None = None, has_awaited: bool = False) -> None:
-        """Records the token of a response, and drops the older tokens that it makes redundant.
+        """Records the session token of a response, and drops the older tokens that it makes redundant.
 
         Args:
             system: the system that was queried.
-            token: in the format SHARD-DISK.TOKEN. It covers the tokens of the same shard and disk that the session had
-                when the call began.
+            token: in the format SHARD-DISK.TOKEN, where DISK identifies the responding node's store. It covers the
+                tokens of the same shard and disk that the session had when the call began.
             before: the session's tokens when the call began; None for its current tokens.
             has_awaited: the call waited for those tokens, so the new token also covers the shard's other disks.
         """
@@ -71,5 +71,5 @@ async def _seen(call: Coroutine[Any, Any, Any], session: Session, system: str) -
 
 
 def _shard_of(token: str) -> str:
-    """Returns the shard part of a token. Tokens from version 0.1.0 have no disk part."""
+    """Returns the shard of a session token, SHARD-DISK.TOKEN. Tokens from version 0.1.0 have no DISK part."""
     return token.partition(".")[0].partition("-")[0]

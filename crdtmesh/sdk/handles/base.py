@@ -21,9 +21,9 @@ class HandleOptions(TypedDict, total=False):
     """The options of a handle.
 
     Attributes:
-        parent: the template, when it is the state of an instance.
-        read: the level of `get`, as in `client.state.get`.
-        write: the level of changes, as in `client.state.update`.
+        parent: the actor template, if the entry is the state of one of its instances.
+        read: the consistency level of `get`, as in `client.state.get`.
+        write: the consistency level of changes, as in `client.state.update`.
         session: reads include all changes that this session has seen or made.
         timeout: of each call, in seconds; the client's default if None.
         ttl: the time to live in seconds after each change, as in `client.state.update`.
@@ -52,7 +52,7 @@ class Handle(OfBoth[Mode], Generic[Mode, Value]):
 
         Args:
             state: the client that makes the calls.
-            run: the runner of a blocking client; None for the asyncio client.
+            run: runs a coroutine to its end for the blocking client; None for the asyncio client.
             names: system, key and data type.
             options: apply to all calls of the handle.
 

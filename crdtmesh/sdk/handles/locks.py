@@ -189,7 +189,8 @@ class Lock:
                 self._until = (began_at if maybe_since is None else maybe_since) + self._ttl
                 self._renewal = asyncio.create_task(self._renew())
                 return self.token
-            # this is the stored reply to an earlier attempt, whose lock has expired; retry under a new id
+            # `applied` can only be the deduplicated reply to an earlier attempt, whose lock has expired by now. Retry
+            # under a new id.
             if written.applied:
                 self._me = f"{self._me.rpartition('/')[0]}/{self._rng.getrandbits(64):016x}"
             if self._is_late(clock() - came_at):

@@ -34,7 +34,7 @@ class Handles(abc.ABC, Generic[Mode]):
 
     @abc.abstractmethod
     def _state_and_runner(self) -> tuple[StateClient, Runner | None]:
-        """Returns the state client that handles use, and the runner if the client is blocking."""
+        """Returns the state client that handles use, and the function that runs coroutines for a blocking client."""
 
     @abc.abstractmethod
     def _others(self) -> Iterator[StateClient]:

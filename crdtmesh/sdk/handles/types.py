@@ -63,7 +63,10 @@ class Keyed(Clearable[Mode, Value]):
 
 
 class CounterHandle(Handle[Mode, int]):
-    """A `PNCounter` or `ExactCounter`; a `GCounter`, without `decrement`; a `BoundedCounter`, without `reset`."""
+    """Handle for a `PNCounter`, `ExactCounter`, `GCounter` or `BoundedCounter`.
+
+    A `GCounter` rejects `decrement`, and a `BoundedCounter` rejects `reset`.
+    """
 
     @method
     async def increment(self, amount: int = 1) -> int:
@@ -82,7 +85,7 @@ class CounterHandle(Handle[Mode, int]):
 
 
 class SetHandle(Clearable[Mode, tuple[T, ...]]):
-    """An `ORSet`, `RWSet` or `TwoPhaseSet`; a `GSet`, without `remove`."""
+    """Handle for an `ORSet`, `RWSet`, `TwoPhaseSet` or `GSet`. A `GSet` rejects `remove`."""
 
     @method
     async def add(self, element: T) -> tuple[T, ...]:
@@ -96,7 +99,7 @@ class SetHandle(Clearable[Mode, tuple[T, ...]]):
 
 
 class RegisterHandle(Clearable[Mode, T | None]):
-    """An `LWWRegister`, `FWWRegister`, `MaxRegister` or `MinRegister`."""
+    """Handle for an `LWWRegister`, `FWWRegister`, `MaxRegister` or `MinRegister`."""
 
     @method
     async def set(self, value: T) -> T | None:
@@ -128,7 +131,7 @@ class RegisterHandle(Clearable[Mode, T | None]):
 
 
 class MultiValueHandle(Clearable[Mode, tuple[T, ...]]):
-    """An `MVRegister`: all values that were written concurrently."""
+    """Handle for an `MVRegister`, which keeps all values that were written concurrently."""
 
     @method
     async def set(self, value: T) -> tuple[T, ...]:
@@ -137,7 +140,7 @@ class MultiValueHandle(Clearable[Mode, tuple[T, ...]]):
 
 
 class FlagHandle(Handle[Mode, bool]):
-    """An `EWFlag` or `DWFlag`."""
+    """Handle for an `EWFlag` or `DWFlag`."""
 
     @method
     async def enable(self) -> bool:
@@ -151,7 +154,7 @@ class FlagHandle(Handle[Mode, bool]):
 
 
 class MapHandle(Keyed[Mode, dict[str, T]]):
-    """An `LWWMap`."""
+    """Handle for an `LWWMap`, a map in which the last write of a key wins."""
 
     @method
     async def put(self, key: str, value: T) -> dict[str, T]:
@@ -160,7 +163,7 @@ class MapHandle(Keyed[Mode, dict[str, T]]):
 
 
 class CounterMapHandle(Keyed[Mode, dict[str, int]]):
-    """A `PNCounterMap`."""
+    """Handle for a `PNCounterMap`, a map from text to counters."""
 
     @method
     async def increment(self, key: str, amount: int = 1) -> dict[str, int]:
@@ -174,7 +177,7 @@ class CounterMapHandle(Keyed[Mode, dict[str, int]]):
 
 
 class MultiMapHandle(Keyed[Mode, dict[str, tuple[T, ...]]]):
-    """An `ORMultiMap`."""
+    """Handle for an `ORMultiMap`, a map from text to sets of values."""
 
     @method
     async def add_binding(self, key: str, value: T) -> dict[str, tuple[T, ...]]:
@@ -193,7 +196,7 @@ class MultiMapHandle(Keyed[Mode, dict[str, tuple[T, ...]]]):
 
 
 class MixedMapHandle(Keyed[Mode, dict[str, dict[str, Any]]]):
-    """An `ORMap`, `RWMap` or `UWMap`: key to type to value."""
+    """Handle for an `ORMap`, `RWMap` or `UWMap`. A key holds one nested CRDT value for each data type."""
 
     @method
     async def update(self, key: str, type_name: str, operation: Operation) -> dict[str, dict[str, Any]]:
@@ -202,7 +205,7 @@ class MixedMapHandle(Keyed[Mode, dict[str, dict[str, Any]]]):
 
 
 class TextHandle(Clearable[Mode, str]):
-    """A `Text`. Indices count code points in the node's current text."""
+    """Handle for a `Text`. Indices count code points in the node's current text."""
 
     @method
     async def insert(self, index: int, text: str) -> str:
@@ -221,7 +224,7 @@ class TextHandle(Clearable[Mode, str]):
 
 
 class DocumentHandle(Clearable[Mode, dict[str, Any]]):
-    """A `JsonDocument`. A path is the keys and indices from the root: `["lines", 0, "count"]`."""
+    """Handle for a `JsonDocument`. A path is the keys and indices from the root: `["lines", 0, "count"]`."""
 
     @method
     async def set(self, path: Path, value: PlainValue) -> dict[str, Any]:
@@ -255,7 +258,10 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
 
 
 class VoteHandle(Handle[Mode, dict[str, int]]):
-    """A `Vote`: a yes/no poll in which each node casts one ballot. A restarted node counts as a new voter."""
+    """Handle for a `Vote`, a yes/no poll in which each node casts one ballot.
+
+    A restarted node counts as a new voter.
+    """
 
     @method
     async def vote(self, ballot: bool) -> dict[str, int]:
@@ -274,7 +280,7 @@ class VoteHandle(Handle[Mode, dict[str, int]]):
 
 
 class YDocumentHandle(Clearable[Mode, bytes]):
-    """A `YDocument`. Its value is the whole document as one Yjs update, which any Yjs library can apply."""
+    """Handle for a `YDocument`. Its value is the whole document as one Yjs update, which any Yjs library can apply."""
 
     @method
     async def merge(self, update: bytes) -> bytes:

@@ -32,7 +32,7 @@ _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
 
 class ActorRecord:
-    """One actor on this stream: its object, the host's copy of its state, and its queue.
+    """One actor on a host's stream to its node: its object, the host's copy of its state, and its queue.
 
     Attributes:
         spec: the actor's declaration; for an instance, that of its template.

@@ -42,7 +42,7 @@ class Answers:
     def add(
         self, turn: int, type_url: str, payload: bytes, mutations: bytes, effects: pb.TurnEffects | None = None
     ) -> None:
-        """Queues the answer to a turn."""
+        """Queues the result of a turn for the node."""
         if effects is not None:
             self._effects[turn] = effects
         self._turns.append(turn)
@@ -60,7 +60,7 @@ class Answers:
         traceback: str = "",
         is_final: bool = False,
     ) -> None:
-        """Queues the failure of a turn. A deliberate refusal also has `refusal`, its machine-readable reason."""
+        """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
         text = text.encode(errors="replace").decode()  # a lone surrogate would break the stream
         self._failures.append(

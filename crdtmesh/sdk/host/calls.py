@@ -47,7 +47,7 @@ class HostCalls:
         endpoint: the address of the host's node.
 
     Attributes:
-        run: the id of the node's run, received at registration; empty if an older node sends none.
+        run: identifies the node's current process, received at registration; empty if an older node sends none.
     """
 
     def __init__(self, endpoint: str) -> None:

@@ -30,7 +30,7 @@ class ChildProcesses:
     """Ends the child processes of handlers together with the host. Only for a process that runs nothing else.
 
     Args:
-        is_supervised: a node started this process, so its session, if it leads one, holds nothing else.
+        is_supervised: a node started this process, so its POSIX session, if it leads one, holds nothing else.
     """
 
     def __init__(self, *, is_supervised: bool) -> None:
@@ -81,7 +81,7 @@ class ChildProcesses:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             signal.signal(signal.SIGINT, signal.default_int_handler)
-            with contextlib.suppress(OSError):  # the guard was killed
+            with contextlib.suppress(OSError):  # the process that cleans up children was killed
                 os.write(self._pipe, b"%d\n" % os.getpid())
             self._close_pipe()
         self._unblock()

@@ -181,7 +181,7 @@ class Host:
 
 
 def _end_session(session: HostSession, leave_s: float) -> None:
-    """Aborts a session whose drain timeout has passed.
+    """Aborts the host's stream to its node once the drain timeout has passed.
 
     If jobs are still running, the session first gets `leave_s` to tell the node to restart them elsewhere.
     """

@@ -78,7 +78,7 @@ class HostSession:
         self._call: Any = None
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
-        # Whether `_write` is sending answers. Newer answers must wait, because the node relies on their order.
+        # Whether `_write` is sending turn results. Newer results must wait, because the node relies on their order.
         self._is_writing = False
         self._is_draining = False
         self._awaits_jobs = True
@@ -142,7 +142,7 @@ class HostSession:
             raise StreamError("expected an answer to the registration, got none")
         status = first.registered.status
         if first.is_conflict:
-            # The other host may leave, so this host retries.
+            # The host with the conflicting definition may leave, so this host retries.
             raise Contradicted(status.message[:500])
         if status.status != protocol_pb2.OK:
             raise RegistrationRefused(f"the node refused the actors of {self._system.name!r}: {status.message:.500}")
@@ -190,14 +190,14 @@ class HostSession:
         await self._turns.finish(waiting)
 
     async def _write(self) -> None:
-        """Sends queued answers until the stream ends."""
+        """Sends queued turn results until the stream ends."""
         turns = self._turns
         try:
             while True:
                 await self._has_work.wait()
                 self._has_work.clear()
-                # Decide this before sending the answers, so that every job that counts as finished has its answer sent
-                # first. On `leaving`, the node restarts all jobs whose answer it lacks.
+                # Decide whether to leave before sending the results, so that the result of every finished job is sent
+                # first. When the host reports `leaving`, the node restarts all jobs whose result it lacks.
                 may_leave = not (self._awaits_jobs and turns.jobs)
                 if len(turns.answers):
                     self._is_writing = True
@@ -225,7 +225,7 @@ class HostSession:
             await self._call.write(pb.HostBatch(finishing=True))
 
     def _answer(self) -> None:
-        """Sends queued answers immediately if that needs no waiting, and otherwise wakes `_write`."""
+        """Sends queued turn results immediately if that needs no waiting, and otherwise wakes `_write`."""
         if isinstance(self._call, ShortCall) and self._call.has_room and not (self._is_writing or self._is_draining):
             if len(self._turns.answers):
                 for message in self._turns.answers.take_batches():

@@ -89,10 +89,10 @@ class OpaqueCopy:
         return self._type.decode(self._type_url, self._data) if spare is _UNSET else spare
 
     def check(self, journal: Journal) -> None:
-        """Checks that the turn's events fully explain the state change that `change` found.
+        """Checks that an event-sourced actor changed its state only through the events of this turn.
 
         Raises:
-            TypeError: the turn also changed the state directly, which a rebuild would undo.
+            TypeError: the turn also changed the state directly, which a rebuild from the events would undo.
         """
         if journal.is_rebuilt or (journal.folded is UNFOLDED and self._changed is None):
             return

@@ -82,7 +82,7 @@ class _Reloader:
         """Returns the exit code of the host that ended by itself, or 0 after a stop.
 
         Args:
-            node: the descriptor on which the first host waits until the node has joined.
+            node: the file descriptor on which the first host waits until its node has joined the mesh.
         """
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -166,7 +166,10 @@ def _stamps(files: Iterable[str]) -> dict[str, Stamp]:
 
 
 async def _settled(files: set[str]) -> dict[str, Stamp]:
-    """Waits until the files stop changing and returns their stamps. An editor or a checkout may write several."""
+    """Waits until the files stop changing and returns their times, sizes and inodes.
+
+    An editor or a checkout may write several files.
+    """
     before = _stamps(files)
     while True:
         await asyncio.sleep(PERIOD_S / 3)

@@ -26,7 +26,7 @@ class Followed(Protocol):
 
 
 class Reports:
-    """Writes a host's reports, one JSON value per line.
+    """Reports a host's imported files and registration result for `--reload`, one JSON value per line.
 
     Args:
         descriptor: the pipe to the `reloading` process.

@@ -20,7 +20,7 @@ _END: Final = object()
 
 
 class Requests(AsyncIterator[Any]):
-    """The requests of one call."""
+    """The requests of one client-streaming call, and the responses of its handler."""
 
     def __init__(self) -> None:
         self._unread: deque[Any] = deque()
@@ -65,10 +65,10 @@ class Requests(AsyncIterator[Any]):
 
 
 async def outputs_of(made: Any, requests: Requests) -> AsyncGenerator[Any, None]:
-    """The output of a handler from turn to turn: its answers, and `WANTED` whenever it waits for a request.
+    """Yields the responses of a client-streaming handler, and `WANTED` whenever it waits for a request.
 
     Args:
-        made: the result of the handler's call: a coroutine, or a generator of answers.
+        made: the result of the handler's call: a coroutine, or a generator of responses.
         requests: the requests that the handler reads.
     """
     task = asyncio.get_running_loop().create_task(_run(made, requests))

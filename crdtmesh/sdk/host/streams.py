@@ -40,14 +40,15 @@ ANSWERS_MAX: Final = 32
 Sharing pays off: a turn costs the node and the host about 200 µs, and each extra response only about 10 µs.
 """
 ANSWERS_SIZE_BYTES_MAX: Final = 64 * 1024
-# Time limit for collecting extra answers, which delays the first answer and the host's other actors.
+# Time limit for batching further responses of a stream into one turn. Batching delays the first response and the host's
+# other actors.
 ANSWERS_S_MAX: Final = 0.001
 
 Step = Callable[..., Any]
 
 
 class _Stream:
-    """One open stream.
+    """One open streaming call. A step runs its handler from one `yield` to the next.
 
     Attributes:
         route: the action, and the actor record in whose queue the steps wait.
@@ -82,7 +83,7 @@ class Streams:
         self._closing: set[asyncio.Task[None]] = set()
 
     def route(self, route: Route, extra: pb.TurnExtra) -> Route:
-        """Returns the route for one turn of a streaming call, and registers the stream if it is new.
+        """Returns the action and actor record for one turn of a streaming call, and registers the stream if it is new.
 
         A stateful actor's streams share its queue of turns. A stateless actor's stream gets its own queue, so that
         streams run concurrently.
@@ -239,7 +240,7 @@ async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[
 
 
 async def _first(stream: _Stream, generator: AsyncGenerator[Any, None]) -> Any:
-    """Returns the first answer of this turn, waiting for it if necessary."""
+    """Returns the first response that a streaming handler yields in this turn, waiting for it if necessary."""
     if stream.failure is not None:
         raise stream.failure
     if stream.held is not None:
@@ -252,7 +253,7 @@ async def _first(stream: _Stream, generator: AsyncGenerator[Any, None]) -> Any:
 
 
 def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> None:
-    """Adds further answers to `item` until a step suspends, requests an effect, or a limit is reached."""
+    """Batches further responses into `item` until the handler suspends, requests an effect, or reaches a limit."""
     size, ends_s = len(item.value.value), time.perf_counter() + ANSWERS_S_MAX
     while len(item.more) < ANSWERS_MAX - 1 and size < ANSWERS_SIZE_BYTES_MAX and own.asks is None:
         if time.perf_counter() > ends_s:
@@ -287,7 +288,10 @@ def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[An
 
 
 async def _cancel(begun: Waiting) -> None:
-    """Cancels a suspended step. Its generator may await something while it cleans up."""
+    """Cancels a streaming handler that is suspended at an `await`.
+
+    Its generator may await something while it cleans up.
+    """
     with contextlib.suppress(Exception, asyncio.CancelledError):
         waits_for = begun.variables.run(begun.coroutine.throw, asyncio.CancelledError())
         await resume(begun._replace(waits_for=waits_for))

@@ -140,11 +140,11 @@ class Turns:
 
     @property
     def has_more(self) -> bool:
-        """Whether the last batch has turns that are not started yet."""
+        """Whether the node's last batch has turns that are not started yet."""
         return self._unstarted > 0
 
     def accept(self, batch: pb.TurnBatch) -> None:
-        """Takes a batch from the node: applies its new handles, passivations, states and cancellations.
+        """Takes a batch from the node: applies its new actor numbers, passivations, states and cancellations.
 
         Its turns are started by `run`.
 
@@ -195,7 +195,7 @@ class Turns:
             extra = self._extras.get(turn) if self._extras else None
             if extra is not None:
                 if JOB_METADATA in extra.metadata and route.record.spec.state is None:
-                    # A job may run for days, so it gets its own record and does not block the actor.
+                    # A job may run for days, so it gets its own turn queue and does not block the actor.
                     route = Route(ActorRecord(route.record.spec, route.record.ref, route.record.user), route.action)
                 elif route.takes_steps:
                     route = self._streams.route(route, extra)
@@ -290,7 +290,7 @@ class Turns:
         *,
         timeout_s: float | None,
     ) -> Waiting | None:
-        """Calls a handler and steps it once. Returns the turn if it is suspended, or None if it was answered."""
+        """Runs a handler until it first suspends. Returns the suspended turn, or None if the turn has ended."""
         record = route.record
         context: Context[Any] | None = None
         try:
@@ -470,7 +470,7 @@ class Turns:
         self._routes.clear()
 
     def _record(self, handle: int) -> ActorRecord | ActorRef | None:
-        """Returns the record of the actor with this handle, and creates it if necessary.
+        """Returns the record of the actor that the node refers to by this number, and creates it if necessary.
 
         Returns the `ActorRef` instead if this host does not declare the actor, and None if the handle is unknown.
         """
@@ -644,7 +644,7 @@ def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
 
 
 def _refusal(error: BaseException) -> str:
-    """Returns the machine-readable reason and values of a refusal, or "" for any other failure."""
+    """Returns the machine-readable reason and values of a `Refused` error, or "" for any other failure."""
     if isinstance(error, InsufficientRights):
         return Refused("insufficient_rights").refusal
     return error.refusal if isinstance(error, Refused) else ""

@@ -1,4 +1,4 @@
-"""The base of live objects, with the methods by which the host runs turns on them.
+"""The base of live objects, the CRDT objects that handlers see as `ctx.state`.
 
 A live object holds the state as it reads at the start of a turn. The handler's operations are checked, recorded and
 applied to the local copy at once; their effect on other replicas is computed by the node. When the turn ends, the
@@ -70,7 +70,7 @@ class Readable(abc.ABC):
 
 
 class LiveState(Readable):
-    """Base of the live objects.
+    """Base of the CRDT objects that handlers see as `ctx.state`.
 
     The host calls the methods here, and handlers call the methods of the subclasses. A subclass calls `_record` after
     it has checked an operation and before it changes the copy.
@@ -149,7 +149,7 @@ def normal(value: Any) -> PlainValue:
 
 
 def plain(value: Any, depth: int = 0) -> Any:
-    """Replaces live objects at any depth by their plain values. Returns the same object if it contains none."""
+    """Replaces `ctx.state` objects at any depth by their plain values. Returns the same object if it has none."""
     if isinstance(value, Readable):
         return value.value
     if depth > VALUE_DEPTH_MAX or type(value) not in {list, tuple, dict}:

@@ -1,4 +1,4 @@
-"""Live objects of the counters and of the vote."""
+"""`ctx.state` of the counters and of `Vote`."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
             self._value = self._value[0] - amount, self._value[1]
 
     def transfer(self, receiver: str, amount: int) -> None:
-        """Transfers rights from this node to another, named by its replica id in hex as in `rights`.
+        """Transfers the right to subtract an amount to another node, named by its replica id in hex as in `rights`.
 
         Raises:
             InvalidOperation: as `increment` does.

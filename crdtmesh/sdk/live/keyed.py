@@ -1,4 +1,4 @@
-"""The base of live objects with text keys, which read as dicts do."""
+"""The base of `ctx.state` classes with text keys, which read as dicts do."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ V = TypeVar("V")
 
 
 class Keyed(Readable, Mapping[str, V]):
-    """Base of live objects that are mappings: `keys`, `values`, `items`, `get`, `dict(...)` and `**`."""
+    """Base of `ctx.state` classes that are mappings: `keys`, `values`, `items`, `get`, `dict(...)` and `**`."""
 
     __slots__ = ()
 

@@ -1,4 +1,4 @@
-"""Live objects of maps whose values are of one kind."""
+"""`ctx.state` of maps whose values all have the same CRDT type."""
 
 from __future__ import annotations
 

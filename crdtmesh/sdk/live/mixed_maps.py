@@ -1,4 +1,4 @@
-"""Live objects of maps of typed values."""
+"""`ctx.state` of maps whose values may be of different CRDT types."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class _Forwarded(list[Operation]):
 
 
 class MixedMap(LiveState):
-    """Base of maps from text to live objects: `ctx.state["stock", PNCounter].increment()`.
+    """Base of maps from text to nested CRDTs: `ctx.state["stock", PNCounter].increment()`.
 
     A key may hold one value of each type. A key whose value was emptied in this turn, such as a set without elements,
     stays in the map until the turn ends.
@@ -98,7 +98,7 @@ class MixedMap(LiveState):
 
     @property
     def value(self) -> dict[str, PlainValue]:
-        """Key to type to the plain value of the live object there."""
+        """The plain values, as `{key: {type name: value}}`."""
         read: dict[str, dict[str, PlainValue]] = {}
         for (key, type_name), child in self._written.items():
             read.setdefault(key, {})[type_name] = normal(child.value)
@@ -142,7 +142,7 @@ class RemovedWithKey(MixedMap):
 
 
 class ORMap(RemovedWithKey):
-    """A map from text to live objects: `ctx.state["stock", PNCounter].increment()`.
+    """A map from text to nested CRDTs: `ctx.state["stock", PNCounter].increment()`.
 
     Removing a key resets the value under it. A concurrent update survives if it would survive a `reset` or `clear` of
     that value's type.
@@ -154,7 +154,7 @@ class ORMap(RemovedWithKey):
 
 
 class RWMap(MixedMap):
-    """A map from text to live objects: `ctx.state["cart", ORSet].add("milk")`.
+    """A map from text to nested CRDTs: `ctx.state["cart", ORSet].add("milk")`.
 
     The removal of a key wins over every concurrent update of it.
     """
@@ -179,7 +179,7 @@ class RWMap(MixedMap):
 
 
 class UWMap(RemovedWithKey):
-    """A map from text to live objects: `ctx.state["cart", ORSet].add("milk")`.
+    """A map from text to nested CRDTs: `ctx.state["cart", ORSet].add("milk")`.
 
     An update survives a concurrent removal of its key, together with everything that was under the key at the time of
     the update. Use this map for small values only. It cannot hold `PNCounter`, `GCounter`, `PNCounterMap` or `Vote`;

@@ -1,4 +1,4 @@
-"""Live objects of registers and flags."""
+"""`ctx.state` of registers and flags."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The live object of each data type."""
+"""Maps each CRDT type to its live object, the class of `ctx.state` in a handler."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ LIVE_TYPES: Final[dict[str, str]] = {
     "Vote": "crdtmesh.sdk.live.counters",
     "YDocument": "crdtmesh.sdk.live.y_document",
 }
-"""Data type to the module that holds the live object of the same name."""
+"""For each CRDT type, the module that defines its `ctx.state` class, which has the type's name."""
 
 
 @functools.cache
 def live_type(name: str) -> type[LiveState]:
-    """The live object's class for a data type.
+    """Returns the class of `ctx.state` for a CRDT type.
 
     Raises:
         DefinitionError: the type is unknown. The message suggests the closest known name.

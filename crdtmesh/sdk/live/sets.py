@@ -1,4 +1,4 @@
-"""Live objects of the sets."""
+"""`ctx.state` of the sets."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from crdtmesh.sdk.live.snapshot import Entries
 
 
 class Elements(Entries[bytes, PlainValue], Generic[T]):
-    """Base of live objects that read as a sequence of distinct elements."""
+    """Base of `ctx.state` classes that read as a sequence of distinct elements."""
 
     __slots__ = ()
 

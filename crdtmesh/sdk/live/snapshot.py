@@ -1,4 +1,4 @@
-"""The base of live objects that keep a copy of their whole state from before the turn."""
+"""The base of `ctx.state` classes that keep a copy of their whole state from before the turn."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ V = TypeVar("V")
 
 
 class Snapshot(LiveState, Generic[V]):
-    """A live object that keeps its value from before the turn, in order to roll back."""
+    """A `ctx.state` object that keeps its value from before the turn, in order to roll back."""
 
     __slots__ = ("_before", "_value")
 
@@ -43,7 +43,7 @@ class Snapshot(LiveState, Generic[V]):
 
 
 class Entries(Snapshot[dict[K, V]]):
-    """A live object whose value is a dict. The dict is copied once per turn, at the first change."""
+    """A `ctx.state` object whose value is a dict. The dict is copied once per turn, at the first change."""
 
     __slots__ = ()
 

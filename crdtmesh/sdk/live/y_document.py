@@ -189,7 +189,7 @@ def _update_of(operation: Operation) -> bytes:
 
 
 def _is_whole(doc: Doc[Any], update: bytes) -> bool:
-    """Returns True if a pycrdt document has nothing beyond what the update contains.
+    """Returns True if a pycrdt document has nothing beyond a Yjs update that was applied to it.
 
     It has more if another writer cleared the state; it must then be rebuilt.
     """

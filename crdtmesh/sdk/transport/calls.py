@@ -31,7 +31,7 @@ The node's own timeout reply is more useful than a local timeout, because it may
 """
 
 REPLIES_AT_ONCE: Final = 32
-"""Replies of one batch that are delivered before the client pauses, so that their callers can send new calls."""
+"""Replies that are delivered before the client yields to the event loop, so that their callers can send new calls."""
 
 CALL_SIZE_BYTES_MAX: Final = 15 * 1024 * 1024
 """Largest payload and metadata of one call. A node accepts messages up to 16 MiB, and a larger message would end the
@@ -190,7 +190,7 @@ class Calls:
             timeout_ms=[max(1, int((call.deadline - now) * 1_000)) for call in calls],
             cancelled=self._cancelled or None,
             extras=[_extra(call) for call in calls if call.metadata or call.caller] or None,
-            bindings=names.take_new() or None,  # last, because building the columns assigns the handles
+            bindings=names.take_new() or None,  # last, because building the other fields assigns numbers to new names
         )
         self._cancelled = []
         return batch

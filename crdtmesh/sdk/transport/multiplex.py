@@ -21,7 +21,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 _OPEN_TIMEOUT_S: Final = 2.0
 
 CALLS_AT_ONCE: Final = 32
-"""Queued calls are sent before the loop iteration ends if there are this many, and they are half of those in flight.
+"""Number of queued calls that triggers an early send, provided that they are half of the calls in flight.
 
 The node can then work on one half while the client prepares the other. Otherwise they would take turns being idle.
 """
@@ -62,7 +62,7 @@ def not_sent() -> NotConnected:
 
 
 def whole(request: Any) -> Any:
-    """Returns a request as a message, joining it first if it is `Parts`."""
+    """Returns a request as a message, parsing it first if it is in two serialized `Parts`."""
     return request.whole() if isinstance(request, Parts) else request
 
 
@@ -92,7 +92,7 @@ class UnaryStream:
 
     Args:
         stream: the open stream to the node.
-        takes_columns: whether the node accepts calls in columnar format.
+        takes_columns: whether the node accepts a batch of calls as one list per field.
     """
 
     def __init__(self, stream: Any, *, takes_columns: bool) -> None:

@@ -71,7 +71,8 @@ class NodeStream:
         self._unary_calls: UnaryCalls | None = None  # belongs to `channel`
         self._calls = Calls(in_flight_max=in_flight_max)
         self._stream: Any = None
-        # `_stream` again if it runs over the node's local Unix socket, where sending needs no `await`; otherwise None.
+        # The same object as `_stream` if that uses the node's local Unix socket, where sending needs no `await`;
+        # otherwise None.
         self._direct: ShortCall | None = None
         self._is_flush_due = False
         self._reason = "not connected yet"

@@ -16,7 +16,7 @@ JOINED_MIN: Final = 16
 """If at least this many messages are waiting, they are merged. A smaller backlog is delivered one by one."""
 
 BUSY_SHARE: Final = 0.1
-"""After the reader was busy, further messages are collected for this share of that time.
+"""Fraction of the reader's last processing time for which further messages are collected into its next batch.
 
 A slow reader thus gets its whole backlog at once, and a fast reader hardly waits.
 """

@@ -58,7 +58,7 @@ REVISION_METADATA: Final = "crdtmesh-revision"
 _UNSENT: Final = "failed to connect to all addresses"
 
 STREAMED_FROM: Final = 8
-"""A client's first unary calls are separate gRPC calls. With this call, it opens a stream that later calls share.
+"""Number of the unary call at which a client stops making separate gRPC calls, and opens one shared stream.
 
 Opening the stream costs as much as several calls, which a short-lived client would not recover.
 """
