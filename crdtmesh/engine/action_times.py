@@ -1,4 +1,4 @@
-"""Measures how often each action ran on this node's hosts, and how long it took.
+"""Measures how often each actor action ran on this node's hosts, and how long it took.
 
 Measuring costs a few percent of each call, so it runs only while a client is polling the totals. The totals only grow,
 so two readings give a rate, and several readers do not disturb each other.
@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from crdtmesh.runtime.messages import TurnColumns
 
-# How long measuring continues after the last reading.
+# How long the timing of actions continues after a client last read the totals.
 MEASURE_FOR_S: Final = 15.0
 
 # Limit on the distinct actions that are measured; further actions are ignored. All actors of one template share their
@@ -38,7 +38,7 @@ class ActionTotals(NamedTuple):
 
 
 class ActionTimes:
-    """Collects the totals of each action on one node."""
+    """Collects the call count, failure count and total duration of each actor action on one node."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._clock_s = clock_s
@@ -47,7 +47,7 @@ class ActionTimes:
         self._spent: dict[ActionKey, ActionTotals] = {}
 
     def totals(self) -> dict[ActionKey, ActionTotals]:
-        """Returns the totals so far, and keeps measuring for another `MEASURE_FOR_S`."""
+        """Returns each action's calls, failures and time so far, and keeps measuring for another `MEASURE_FOR_S`."""
         self._until_s = self._clock_s() + MEASURE_FOR_S
         return dict(self._spent)
 

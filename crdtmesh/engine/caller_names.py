@@ -17,13 +17,13 @@ NAMES_MAX: Final = 10_000
 
 
 class CallerNames:
-    """The caller names that the endpoints have recorded, including those of callers that have disconnected."""
+    """The names under which clients authenticated, kept after they disconnect for entries' change histories."""
 
     def __init__(self) -> None:
         self._names: dict[tuple[CallerId, int], str] = {}
 
     def note(self, caller: CallerId, name: str, *, call: int = 0) -> None:
-        """Records the name for one call, or for all calls of the caller if `call` is 0."""
+        """Records a client's authenticated name for one call, or for all calls of the caller if `call` is 0."""
         if len(self._names) >= NAMES_MAX:
             del self._names[next(iter(self._names))]
         self._names[caller, call] = name

@@ -16,7 +16,11 @@ Answer: TypeAlias = ReadAt | Explanation | None
 
 
 class CommitTickets:
-    """Maps the tickets of waiting asyncio tasks to futures. The runtime and the watches manage their own tickets."""
+    """Lets asyncio tasks await the replica's results.
+
+    A task passes a *ticket* (a unique id) with its request, and the replica later emits an event with that ticket. The
+    runtime and the watches manage their own tickets.
+    """
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -24,7 +28,7 @@ class CommitTickets:
         self._waiting: dict[Hashable, asyncio.Future[Answer]] = {}
 
     def new(self) -> Ticket:
-        """Returns a new ticket, which `wait` can wait for."""
+        """Returns a new ticket: an id to pass with a request to the replica, and then to `wait`."""
         self._last += 1
         ticket = ("engine", self._last)
         self._waiting[ticket] = self._loop.create_future()
@@ -32,7 +36,7 @@ class CommitTickets:
 
     @contextmanager
     def asking(self) -> Iterator[Ticket]:
-        """Yields a new ticket for a request, and discards it if the block raises, because no event will follow."""
+        """Yields a new ticket (request id), and discards it if the block raises, because no result will follow."""
         ticket = self.new()
         try:
             yield ticket
@@ -41,7 +45,7 @@ class CommitTickets:
             raise
 
     async def wait(self, ticket: Ticket) -> Answer:
-        """Waits for the event of a ticket.
+        """Waits for the replica's result of the request with this ticket.
 
         Raises:
             CommitLost: this node's disk failed.
@@ -53,7 +57,7 @@ class CommitTickets:
             self._waiting.pop(ticket, None)
 
     async def wait_for_all(self, tickets: Sequence[Ticket]) -> None:
-        """Waits for the events of all of these tickets.
+        """Waits until the replica has finished the requests with these tickets.
 
         Raises:
             CommitLost, LevelUnreached: as in `wait`. The first error is raised after all tickets have finished.
@@ -64,7 +68,7 @@ class CommitTickets:
                 raise answer
 
     def take(self, event: TicketEvent | PeerExplained) -> bool:
-        """Wakes the task that waits for an event. Returns False if the event's ticket is not registered here."""
+        """Passes a request's result to the task that awaits it. Returns False if its ticket is not registered here."""
         future = self._waiting.get(event.ticket)
         if future is None:
             return False

@@ -1,6 +1,6 @@
 """Passes commit completions from the store's thread to the engine's event loop.
 
-A commit wakes the loop only if something waits for it. Other commits are picked up in the engine's next pass. This
+A commit wakes the loop only if something waits for it. Other commits are picked up when the engine next runs. This
 matters for pushes from peers: no caller waits for them, and waking the loop would add a tenth to their cost.
 """
 
@@ -14,7 +14,7 @@ from crdtmesh.engine.ports import Counters
 
 
 class Commits:
-    """Tracks which commit groups are on disk.
+    """Tracks which commit groups (numbered batches of records that share one fsync) are on disk.
 
     Args:
         take: `Engine.persisted`. It is called on the loop on which this object was created.
@@ -41,14 +41,14 @@ class Commits:
             self._loop.call_soon_threadsafe(self._report, seq, error)
 
     def _report(self, seq: int, error: str | None) -> None:
-        """Reports a completion on the loop, unless a pass of the engine has already picked it up."""
+        """Reports a finished or failed disk commit to the engine, unless the engine has already got it from `news`."""
         if error is not None:
             self._take(seq, error)
         elif news := self.news():
             self._take(news, None)
 
     def news(self) -> int:
-        """Returns the number of the latest commit group on disk, or 0 if that number was returned before."""
+        """Returns the sequence number of the latest finished disk commit, or 0 if that number was returned before."""
         on_disk = self._on_disk
         if on_disk <= self._reported:
             return 0

@@ -1,7 +1,8 @@
-"""Drives the cores of one node under asyncio, connecting replication, actors, disk, links and edge.
+"""Drives a node's cores (sans-I/O state machines) under asyncio, and connects them to disk, peers and clients.
 
-Every input wakes the engine. It runs at most one *pass* per loop iteration, so all inputs of that iteration share one
-commit, one write to each peer, and one batch to each stream. The cores are always driven from the same event loop.
+Every input wakes the engine. It runs at most one *pass* (ticking the cores and performing their outputs) per loop
+iteration, so all inputs of that iteration share one commit, one write to each peer, and one batch to each stream. The
+cores are always driven from the same event loop.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 BATCHING_ABOVE: Final = 8
 BATCHING_DELAY_S: Final = 0.001
-"""Delay of a pass while more than BATCHING_ABOVE unary calls are in flight, so that their work is batched.
+"""Delay before the engine processes inputs while more than BATCHING_ABOVE unary calls are in flight, to batch them.
 
 A unary call takes about 0.4 ms of loop time, so a loop iteration usually holds only one. Without the delay each call
 would need its own message to the host, response and commit, which cost more than the call itself. Nine concurrent calls
@@ -67,12 +68,12 @@ def wall_clock_ms() -> int:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Engine:
-    """The driver of a `Replica` and a `Runtime`.
+    """Does the I/O and timing for two sans-I/O state machines: `Replica` (replication) and `Runtime` (actors).
 
     Args:
         replica: must be loaded and not yet used.
         runtime: the same node's runtime.
-        write: gives a commit group to the store, which calls `commits.finished` when it is done.
+        write: gives the store a numbered batch of records to commit, which calls `commits.finished` when it is done.
         send: gives a message to a peer's link; returns False if the link does not accept it.
         wall_ms: wall-clock time, for the hybrid clock.
 
@@ -131,7 +132,7 @@ class Engine:
         self.client_rejected = self._reports.client_rejected
 
     def woken(self) -> Runtime:
-        """Returns the runtime, ready for a command, and schedules the engine to process that command's outputs.
+        """Returns the actor runtime, ready for a command, and schedules the engine to process that command's outputs.
 
         The runtime first gets the current time and the replica's pending events.
 
@@ -207,7 +208,7 @@ class Engine:
         self.woken().host_answered(host, self._sinks.times.record_results(answers, failures), failures)
 
     async def take_large(self, host: HostId, answer: tuple[int, str, bytes, Operations]) -> None:
-        """Passes one result of a host to the runtime. A large state update is first computed in a worker thread."""
+        """Passes the result of one turn to the runtime. A large state update is first computed in a worker thread."""
         if (update := self.runtime.large_update(answer)) is not None:
             await self.requests.precompute(update)
         self.host_answered(host, (answer,), ())
@@ -230,13 +231,13 @@ class Engine:
     # --- peers and the disk
 
     def peer_up(self, peer: str) -> None:
-        """Notifies the cores that the link to a peer is up."""
+        """Notifies the replica and the actor runtime that the link to a peer is up."""
         self.replica.peer_up(peer, now_ns=self._clock_ns())
         self.runtime.peer_up(peer)
         self.wake()
 
     def peer_down(self, peer: str) -> None:
-        """Notifies the cores that the link to a peer is down."""
+        """Notifies the replica and the actor runtime that the link to a peer is down."""
         self.replica.peer_down(peer, now_ns=self._clock_ns())
         self.woken().peer_down(peer)
 
@@ -246,7 +247,10 @@ class Engine:
         self.wake()
 
     def dissolve_mesh(self) -> int:
-        """Dissolves this node's mesh; see `Bootstrap.dissolve_mesh`. Actor calls in flight end with `unknown`."""
+        """Dissolves this node's single-node mesh so that it can join another; see `Bootstrap.dissolve_mesh`.
+
+        Actor calls in flight end with the outcome `unknown`.
+        """
         self.woken().prepare_to_join()
         return self.replica.bootstrap.dissolve_mesh(wall_ms=self._wall_ms())
 
@@ -259,12 +263,12 @@ class Engine:
             self.wake()
 
     def _offload_done(self, offloaded: OffloadedWork, done: asyncio.Future[None]) -> None:
-        """Returns offloaded work to the replica. If the work raised an exception, asyncio logs it."""
+        """Notifies the replica that the worker thread has finished a task. If the task raised, asyncio logs it."""
         self.replica.worked(offloaded, now_ns=self._clock_ns(), wall_ms=self._wall_ms())
         self.wake()
 
     def persisted(self, seq: int, error: str | None) -> None:
-        """Reports to the replica that commit group `seq` is on disk, or that it failed with `error`."""
+        """Reports to the replica that its batch of records `seq` is on disk, or that it failed with `error`."""
         if error is None:
             if self.replica.persisted(seq, now_ns=self._clock_ns()):
                 self.wake()
@@ -290,7 +294,7 @@ class Engine:
         Raises:
             CommitLost: the disk failed.
 
-        Complexity: O(1), without a pass of the engine, if no commit is pending.
+        Complexity: O(1), without yielding to the event loop, if no commit is pending.
         """
         if self.is_settled:
             return
@@ -331,7 +335,10 @@ class Engine:
     # --- passes
 
     def wake(self) -> None:
-        """Schedules a pass for the next loop iteration, or a millisecond later under load (see BATCHING_DELAY_S)."""
+        """Schedules a pass, in which the engine processes pending inputs and sends the resulting outputs.
+
+        It runs in the next loop iteration, or a millisecond later under load (see BATCHING_DELAY_S).
+        """
         if self._is_awake:
             return
         self._is_awake = True
@@ -348,7 +355,7 @@ class Engine:
                 self._write(output.seq, output.records)
 
     def close(self) -> None:
-        """Stops the timers and the worker thread. No further pass runs, even if one was already scheduled."""
+        """Stops the timers and the worker thread. No further input is processed, even if that was scheduled."""
         self._is_awake = self._is_closed = True
         self._worker.shutdown(wait=False, cancel_futures=True)
         self._timer.cancel()
@@ -366,7 +373,8 @@ class Engine:
     def _failed(self) -> None:
         """Stops the engine after an unexpected exception.
 
-        A core that was interrupted halfway may be inconsistent, and could then acknowledge writes that are lost.
+        If the replica or the runtime was interrupted halfway, it may be inconsistent, and could then acknowledge writes
+        that are lost.
         """
         self.close()
         logs.event(_LOG, logging.CRITICAL, "engine.failed", exc_info=True)
@@ -461,7 +469,7 @@ class Engine:
                     self.wake()
 
     def _answered(self, event: TicketEvent) -> None:
-        """Routes a commit ticket's event to its owner: a watch, a waiting asyncio task, or the runtime."""
+        """Routes the result of a disk or quorum wait to its requester: a watch, an asyncio task, or the runtime."""
         ticket = event.ticket
         if not isinstance(ticket, WatchTicket):
             if not self._tickets.take(event):

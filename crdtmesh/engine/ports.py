@@ -63,13 +63,15 @@ class Hooks:
 
     Attributes:
         changed: an entry changed.
-        caught_up: this node has applied all events of a system that a peer had.
+        caught_up: this node has applied all replication events that a peer had for one actor system.
         reconciled: this node has applied all events, of every system, that a peer had when this node connected.
         offers_changed: the set of actors that this node offers has changed.
         read_only: a commit failed, so no further update will be acknowledged.
         identity_needed: the replica needs a new replica id.
-        rights_wanted: an update of a bounded counter was refused for lack of rights.
-        failed: a core raised an unexpected exception. The engine has stopped, and the node must stop too.
+        rights_wanted: an update of a bounded counter was refused because this node holds too small a share of its bound
+            (rights).
+        failed: the replica, runtime or watches raised an unexpected exception. The engine has stopped, and the node
+            must stop too.
     """
 
     changed: Callable[[EntryKey], None] = lambda key: None
@@ -92,10 +94,10 @@ class Counters:
         rejected: messages from peers that were rejected, by reason.
         clients_rejected: messages from local clients and hosts that were rejected, by reason.
         alarms: alarms by kind. Every kind starts at zero, because a rate would otherwise miss the first alarm.
-        conflicts: losing siblings that resulted from concurrent writes of opaque states.
+        conflicts: values that lost against a concurrent write of the same actor's opaque state.
         definition_conflicts: cases in which hosts declared the same actor differently.
-        turns: passes of the engine. Each pass processes all inputs since the previous pass.
-        commits: commit groups that were written to disk.
+        turns: how often the engine processed its pending inputs. These are not actor turns.
+        commits: batches of records that were committed to disk.
     """
 
     calls: int = 0

@@ -1,4 +1,4 @@
-"""Awaitable wrappers for the replica's requests: quorum reads and writes, ballots, explanations and session tokens."""
+"""Awaitable wrappers for the replica's requests: quorum reads and writes, ballots, `state explain`, session tokens."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ class ReplicaRequests:
     """Lets asyncio tasks send requests to the replica and await the results; see `Engine.requests`.
 
     Args:
-        tickets: the engine's commit tickets, through which the results arrive.
-        wake: schedules a pass of the engine.
+        tickets: matches the replica's results to the tasks that await them.
+        wake: makes the engine process its pending inputs.
         offload: runs a function in the worker thread.
     """
 
@@ -103,7 +103,7 @@ class ReplicaRequests:
         return read.ballot
 
     async def take_over(self, *, timeout_ns: int) -> None:
-        """Waits until this node has all events and promises of a majority; see `Replica.take_over`.
+        """Fetches all events and Paxos promises of a majority, before a voter is removed; see `Replica.take_over`.
 
         Raises:
             CommitLost, LevelUnreached: as in `read_at`, or the voter list changed meanwhile.
@@ -132,7 +132,7 @@ class ReplicaRequests:
         await self._tickets.wait_for_all(tickets)
 
     async def explained(self, key: EntryKey) -> Explanation:
-        """Returns this node's explanation of an entry. For a large entry it is computed in the worker thread."""
+        """Returns this node's `crdtmesh state explain` report on an entry. A large entry is examined in a thread."""
         captured = self._replica.capture(key)
         if self._replica.options.is_large(captured.length):
             await self._offload(captured.work)
@@ -141,7 +141,7 @@ class ReplicaRequests:
         return captured.found
 
     async def explain_at(self, peer: str, key: EntryKey, *, timeout_ns: int) -> Explanation | None:
-        """Returns a peer's explanation of an entry, or None if the peer has no link or does not respond in time.
+        """Returns a peer's `crdtmesh state explain` report on an entry, or None if it is unreachable or too slow.
 
         Raises:
             LimitExceeded: the key is not a valid entry name.
@@ -170,6 +170,6 @@ class ReplicaRequests:
         await self._tickets.wait_for_all(tickets)
 
     async def _ticket(self, ticket: Ticket) -> Answer:
-        """Wakes the engine and waits for the ticket's event."""
+        """Wakes the engine and waits for the result of the request with this ticket."""
         self._wake()
         return await self._tickets.wait(ticket)

@@ -1,4 +1,4 @@
-"""Handles core events that no call waits for: counts them, logs them at a bounded rate, and calls the node's hooks."""
+"""Handles alarms and other notifications from the replica and the runtime: counts and logs them, and calls hooks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _LOG: Final = logging.getLogger("crdtmesh.engine")
 
 
 class Reports:
-    """Turns the core events of one engine into counters, log events and hook calls."""
+    """Turns notifications from the replica and the actor runtime into counters, log events and hook calls."""
 
     def __init__(self, hooks: Hooks, counters: Counters) -> None:
         self._hooks = hooks
@@ -47,7 +47,7 @@ class Reports:
     def replica_event(
         self, event: Alarm | Rejected | ReadOnly | ReplicaIdNeeded | RightsWanted | CaughtUp | ShardTaken | Reconciled
     ) -> None:
-        """Handles an event of the replica that no call waits for."""
+        """Counts or logs a notification from the replica, or passes it to the node's hook for it."""
         if isinstance(event, ReadOnly):
             logs.event(_LOG, logging.ERROR, "storage.failed", reason=event.reason)
             self._hooks.read_only(event.reason)
@@ -78,7 +78,7 @@ class Reports:
                 logs.event(_LOG, logging.WARNING, f"replication.{event.kind}", detail=event.detail)
 
     def runtime_event(self, event: Event) -> None:
-        """Handles an event of the runtime that no call waits for."""
+        """Counts or logs a notification from the actor runtime, or passes it to the node's hook for it."""
         if isinstance(event, OffersChanged):
             self._hooks.offers_changed()
         elif isinstance(event, DefinitionsConflict):

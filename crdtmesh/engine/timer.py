@@ -1,4 +1,4 @@
-"""Timer of an engine: wakes it at the earliest deadline of its cores."""
+"""Timer that wakes the engine at the earliest deadline of the replica, the actor runtime and the watches."""
 
 from __future__ import annotations
 

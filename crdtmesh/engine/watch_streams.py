@@ -1,4 +1,4 @@
-"""Asyncio streams for a node's watches. They connect the `Watches` core to the engine and to the endpoints."""
+"""Asyncio streams for a node's watches. They connect the `Watches` state machine to the engine and to clients."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class WatchEnded(Exception):
 
     Attributes:
         code: "superseded" if another reader resumed the watch, "draining" if the node is shutting down, or the reason
-            for which the core ended the watch.
+            for which `Watches` ended it: "limit_reached" or "storage_failed".
     """
 
     def __init__(self, code: WatchEnd | Literal["superseded", "draining"], detail: str) -> None:
@@ -25,7 +25,7 @@ class WatchEnded(Exception):
 
 
 class WatchStream:
-    """The reader of one watch."""
+    """The stream from which one client (the reader) takes the batches of changes of its watch."""
 
     def __init__(self, streams: WatchStreams, watch: Watch) -> None:
         self._streams = streams
@@ -34,7 +34,7 @@ class WatchStream:
         self._ended: WatchEnded | None = None
 
     async def next(self) -> tuple[WatchBatch, str]:
-        """Waits for the next batch and returns it with its resume token. The same batch is returned until `done`.
+        """Waits for the next batch of changes and its resume token. Returns the same batch until `done` is called.
 
         Raises:
             WatchEnded: no more batches will come.
@@ -65,7 +65,7 @@ class WatchStream:
         self._streams.advance(self._watch)
 
     def skip(self, version: int) -> None:
-        """Suppresses the event for a version that the reader wrote itself.
+        """Keeps the watch from echoing an entry version back to the client that wrote it.
 
         The watch must cover a single entry that the reader has already received. For a Yjs document, the reader's next
         event still includes the suppressed change.
@@ -93,12 +93,12 @@ class WatchStream:
 
 
 class WatchStreams:
-    """The watch streams of a node. The engine drives them once in each pass.
+    """The streams that deliver entry changes to watching clients. The engine calls `work` and `deliver`.
 
     Args:
-        watches: the core that holds the watches.
+        watches: the state machine that tracks changes and builds the batches.
         barrier: arranges a call of `Watches.committed` once all changes visible so far are on disk.
-        wake: schedules a pass of the engine.
+        wake: makes the engine process its pending inputs.
     """
 
     def __init__(
@@ -136,7 +136,7 @@ class WatchStreams:
 
     @property
     def readers(self) -> int:
-        """How many readers there are now."""
+        """How many watches have a connected client."""
         return len(self._streams)
 
     def sizes(self) -> dict[str, int]:

@@ -24,7 +24,7 @@ class Ballot(NamedTuple):
 
     Attributes:
         counter: greater than any counter that the proposing node had seen or used.
-        replica_id: identifies the proposing node's run, so that no two nodes have the same ballot.
+        replica_id: identifies the proposing node's process, so that no two nodes have the same ballot.
     """
 
     counter: int

@@ -8,8 +8,8 @@ A promise is on disk before the response is sent. A voter that lost it in a cras
 A promise outlives its entry, so ballots keep growing after a removal, and a reacquired lock gets a greater token.
 
 A sole voter keeps its promises only in memory, because all activations end with its process. The promised ballots are
-below the upper bound of the voter's hybrid clock. That bound is on disk, and the next run promises only ballots above
-it. When another node catches up, the voter sends it all promises and also writes them to disk.
+below the upper bound of the voter's hybrid clock. That bound is on disk, and after a restart the voter promises only
+ballots above it. When another node catches up, the voter sends it all promises and also writes them to disk.
 
 The number of promises is bounded. The oldest promises are merged into the *floor*, a single promise that applies to
 every key that has no promise of its own. The floor may refuse a very old activation, which then continues with a higher
@@ -26,10 +26,13 @@ from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ball
 from crdtmesh.replication.outputs import EntryKey
 
 PROMISE_KIND: Final = b"b"
-"""First byte of a promise's row key. The hash of the entry's key follows it, except in the floor's row."""
+"""First byte of the key under which a Paxos promise is stored; the hash of the entry's key follows it.
 
-# Limit on the promises, equal to the number of actors that a node may have in memory. At about 200 bytes each, they
-# take 50 MB.
+The byte alone is the key of the floor, the promise for all entries that have none of their own.
+"""
+
+# Limit on a voter's Paxos promises, equal to the number of actors that a node may have in memory. At about 200 bytes
+# each, they take 50 MB.
 PROMISES_MAX: Final = 262_144
 
 # When PROMISES_MAX is exceeded, the oldest 1/_PARTS of the promises are merged into the floor (one promise for all
@@ -50,7 +53,7 @@ _ANY: Final = bytes(HASH_BYTES)
 
 
 class Promises:
-    """The promises of one voter.
+    """The Paxos promises of one voter: the highest ballot that it has promised for each entry.
 
     Args:
         keep: writes a row to disk before any later response is sent.
@@ -83,9 +86,9 @@ class Promises:
                 self._floor = ballot_of(data)
 
     def begin_above(self, bound_ms: int) -> None:
-        """Makes this voter promise only ballots above the previous run's clock bound.
+        """Makes this voter promise only ballots above `bound_ms`, the stored upper bound of its hybrid clock.
 
-        The previous run may have promised ballots up to that bound without storing them.
+        Before the restart, the voter may have promised ballots up to that bound without storing them.
         """
         self._set(_ANY, max(self._least, Ballot(bound_ms, NO_BALLOT.replica_id)), is_stored=False)
 
@@ -147,7 +150,7 @@ class Promises:
                 if ballot > self._floor:
                     self._raise_floor(ballot)
                     for lower in [name for name, own in self._by_key.items() if own < ballot]:
-                        self._drop(lower)  # the other voter's floor may stand for a higher promise for this key
+                        self._drop(lower)  # the other voter's catch-all promise may hide a higher one for this key
             elif ballot > self._by_key.get(name, self._floor):
                 self._set(name, ballot, is_stored=True)
 

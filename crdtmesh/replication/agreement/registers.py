@@ -26,7 +26,8 @@ LINEARIZABLE_URL: Final = "crdtmesh/value"
 
 VERSION_BYTES: Final = 8
 
-# Internal tags. They are stored among an actor's own tags but hidden from it. Older nodes preserve unknown tags.
+# Names of the tags (metadata) that the runtime adds to a state. They are stored among an actor's own tags but hidden
+# from it. Older nodes preserve unknown tags.
 STAMPS_TAG: Final = "crdtmesh.stamps"
 UNTIL_TAG: Final = "crdtmesh.until"
 OPERATIONS_TAG: Final = "crdtmesh.operations"
@@ -70,7 +71,7 @@ def plain(stored: Any) -> PlainValue:
 
 
 def current(store: RegisterStore) -> Any:
-    """Returns a register's winning value as it is stored, or None if the register is empty."""
+    """Returns the winner among a register's concurrent values, with its internal tags; None if it is empty."""
     if not store:
         return None
     return decoded(max(store.values()) if len(store) == 1 else by_rank(store)[0])

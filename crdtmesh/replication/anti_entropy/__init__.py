@@ -1,8 +1,9 @@
 """Anti-entropy: periodic pairwise comparison of replicas, which repairs whatever pushes have missed.
 
-Two replicas compare their applied sets instead of their data, and then send deltas with only the parts of entries that
-the missing events touched (Almeida, Shoker, Baquero 2018). The dot index finds these entries, so the cost depends on
-the size of the difference and not of the shard.
+Two replicas compare their applied sets (the dots of the events that each has applied) instead of their data, and then
+send deltas with only the parts of entries that the missing events touched (Almeida, Shoker, Baquero 2018). The dot
+index, which maps dots to entries, finds these entries, so the cost depends on the size of the difference and not of the
+shard.
 
     A                                          B
     DIGEST   hashes of A's applied sets  ──►
@@ -11,6 +12,6 @@ the size of the difference and not of the shard.
                                          ◄──   REPAIR   entries that A lacks, if A asked for them
 
 Any message may be lost, duplicated or reordered. Every chunk of a repair is valid on its own, and the next round sends
-whatever is still missing. A peer that lacks trimmed events needs `transfer` instead. Read `repair` first, then
-`repair_session`.
+whatever is still missing. A peer that lacks events which were already trimmed from the dot index needs `transfer`
+instead. Read `repair` first, then `repair_session`.
 """

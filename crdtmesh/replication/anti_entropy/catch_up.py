@@ -14,7 +14,7 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class CatchUp:
-    """Tracks the shards that have not reached their catch-up target."""
+    """Tracks the shards that still lack some of the events that a peer first reported having."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
@@ -22,9 +22,9 @@ class CatchUp:
         self._targets: dict[tuple[str, int], CausalContext] = {}
 
     def compared(self, shard: Shard, theirs: CausalContext) -> None:
-        """Marks a shard as caught up if it has applied its target.
+        """Marks a shard as caught up if it has applied all events that a peer first reported for it.
 
-        The target is the first applied set (`theirs`) that any peer reported for the shard.
+        `theirs` is the set of events that a peer has applied. Only the first such report sets the target.
         """
         name = shard.system, shard.number
         is_caught_up = shard.number not in self._lagging.get(shard.system, {shard.number})

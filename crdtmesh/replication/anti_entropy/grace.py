@@ -5,10 +5,10 @@ is about to disappear. A replica therefore sends an event to a peer only after h
 Likewise, it requests a peer's events only if they are still missing one grace period later. By then a push has either
 arrived or been lost.
 
-The grace period estimates the longest usual time from a DIGEST to its response, including commits on both sides. It is
-computed from the mean and deviation, like TCP's retransmission timeout (RFC 6298). It is capped at the shortest time
-between two rounds, so a lost push is repaired by the second round: events that are too new for the first round are old
-enough by then. With a push tree, the forwarding delay is added to it.
+The grace period estimates the longest usual time from a round's first message (DIGEST) to its response, including
+commits on both sides. It is computed from the mean and deviation, like TCP's retransmission timeout (RFC 6298). It is
+capped at the shortest time between two rounds, so a lost push is repaired by the second round: events that are too new
+for the first round are old enough by then. With a push tree, the forwarding delay is added to it.
 """
 
 from collections import deque
@@ -19,11 +19,12 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# The grace period is at least a twentieth of the round interval. A shorter period would not repair anything sooner.
+# The grace period (how long anti-entropy waits for a push in flight) is at least a twentieth of the interval between
+# rounds. A shorter period would not repair anything sooner.
 _FLOOR_SHARE: Final = 20
 
-# How often a shard's applied set is sampled per grace period. Only events in a sample that is one grace period old are
-# repaired, so two samples add at most half a period to a repair.
+# How often a shard's set of applied events is sampled per grace period. Only events in a sample that is one grace
+# period old are repaired, so two samples add at most half a period to a repair.
 _SAMPLES: Final = 2
 
 
@@ -31,7 +32,7 @@ class Grace:
     """Estimates the grace period: how long a push may still be in flight, so that repairing it would be wasted."""
 
     def __init__(self, options: ReplicationOptions) -> None:
-        # The total time that a push may spend in the batches of the push tree.
+        # The total time that a push may wait at the nodes that batch and forward it along the broadcast tree.
         self._held_ns = 0
         self._max_ns = options.repair_interval_ns - options.repair_jitter_ns
         self._min_ns = min(self._max_ns, options.repair_interval_ns // _FLOOR_SHARE)
@@ -41,17 +42,17 @@ class Grace:
         self.ns = self._max_ns
 
     def hold(self, held_ns: int) -> None:
-        """Sets the forwarding delay of the push tree, which is added to the grace period."""
+        """Sets how long forwarding along the broadcast tree may delay a push. Anti-entropy waits that much longer."""
         if held_ns != self._held_ns:
             self._held_ns = held_ns
             self._settle()
 
     def asked(self, peer: str, now_ns: int) -> None:
-        """Records that a DIGEST was sent to a peer."""
+        """Starts timing a round trip, because an anti-entropy request (DIGEST) was sent to a peer."""
         self._asked[peer] = now_ns
 
     def answered(self, peer: str, now_ns: int) -> None:
-        """Updates the estimate with a peer's response. Only the first response to a DIGEST is measured."""
+        """Updates a peer's round-trip estimate with its first response to an anti-entropy request (DIGEST)."""
         asked_ns = self._asked.pop(peer, None)
         if asked_ns is None:
             return
@@ -76,7 +77,7 @@ class Grace:
 
 
 class _Sample(NamedTuple):
-    """The applied set of a shard at one point in time."""
+    """The events that a shard had applied at one point in time."""
 
     time_ns: int
     revision: int
@@ -84,7 +85,9 @@ class _Sample(NamedTuple):
 
 
 class AppliedHistory:
-    """Remembers what each shard's applied set was one grace period ago. Keeps at most four samples per shard.
+    """Remembers which events each shard had applied one grace period (the usual delay of a push) ago.
+
+    Anti-entropy leaves newer events to the pushes that may still be in flight. Keeps a few samples per shard.
 
     Attributes:
         next_ns: when the next sample is due.
@@ -96,7 +99,7 @@ class AppliedHistory:
         self.next_ns = 0
 
     def look(self, shards: Iterable[Shard], now_ns: int) -> None:
-        """Samples the applied sets. Complexity: O(shards), plus a copy of each applied set that changed."""
+        """Records which events each shard has applied now. Complexity: O(shards), plus a copy of each changed set."""
         grace_ns = self._grace.ns
         self.next_ns = now_ns + grace_ns // _SAMPLES
         for shard in shards:
@@ -110,7 +113,7 @@ class AppliedHistory:
                 samples.popleft()
 
     def older_than_grace(self, shard: Shard, now_ns: int) -> CausalContext:
-        """Returns the events that a shard had applied one grace period ago. Empty if no sample is that old."""
+        """Returns a shard's events that are too old for a push to still be in flight. Empty without an old sample."""
         until_ns = now_ns - self._grace.ns
         for sample in reversed(self._samples.get((shard.system, shard.number), ())):
             if sample.time_ns <= until_ns:

@@ -1,7 +1,7 @@
 """Codec of the anti-entropy messages with which two replicas find the events that one of them lacks.
 
-A DIGEST shows which systems and shards differ, and a VECTORS has their applied sets (*vectors*). `repair` describes the
-rounds.
+A DIGEST shows which systems and shards differ, and a VECTORS has the set of events applied in each such shard (its
+*applied set*, or *vector*). `repair` describes the rounds.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,7 +15,8 @@ from crdtmesh.replication.errors import shown
 from crdtmesh.replication.messages import Form, Kind
 from crdtmesh.replication.options import SHARDS_MAX, SYSTEM_BYTES_MAX, SYSTEMS_MAX
 
-# Size of a system's hash in a DIGEST. Two different states collide with a probability of 2**-64.
+# Size of the hash of a system's applied events in a DIGEST, the message that starts an anti-entropy round. Two
+# different states collide with a probability of 2**-64.
 WHOLE_BYTES: Final = 8
 
 # Size of a shard's hash in a DIGEST. It can be short, because it only locates a difference that the system's hash has
@@ -28,12 +29,13 @@ MARK_BYTES: Final = 4
 
 
 class Digest(NamedTuple):
-    """Hashes of a replica's applied sets for one system.
+    """Hashes of the sets of events that a replica has applied in one system, which a peer compares with its own.
 
     Attributes:
         whole: a hash over all shards.
         shorts: a short hash of each shard; empty for a shard without events.
-        mark: a hash of the sender's cached copy of the receiver's vectors (see `vectors`).
+        mark: a hash of the sender's cached copy of the receiver's applied events, so that the response can be a delta
+            (see `vectors`).
     """
 
     whole: bytes
@@ -50,7 +52,7 @@ class PackedDigest(NamedTuple):
 
 
 class Changes(NamedTuple):
-    """An applied set, encoded as the dots that it adds to an earlier applied set (the base) that the receiver has.
+    """A set of applied events, encoded as the dots that it adds to an earlier set (the base) that the receiver has.
 
     Attributes:
         unknown: the dots of replica ids that do not occur in the base.
@@ -68,12 +70,12 @@ Vector = CausalContext | Changes
 
 
 class Vectors(NamedTuple):
-    """The body of a VECTORS.
+    """The body of a VECTORS message: for each shard that differs, the events that the sender has applied (its vector).
 
     Attributes:
-        base: the mark of the cached vectors on which the `Changes` are based. If empty, the receiver must drop its
+        base: the hash of the cached vectors on which the `Changes` are based. If empty, the receiver must drop its
             cached vectors of this system.
-        shards: shard numbers, each with the sender's applied set.
+        shards: shard numbers, each with its vector.
     """
 
     base: bytes
@@ -84,7 +86,7 @@ class Vectors(NamedTuple):
 
 
 def encode_digests(digests: Sequence[tuple[str, Digest]]) -> bytes:
-    """Returns the body of a DIGEST. Each system has its hash, a bitmap of shards with events, and their hashes."""
+    """Encodes a DIGEST message: for each system, its hash, a bitmap of the shards with events, and their hashes."""
     writer = Writer(ReplicaTable())
     writer.integer(len(digests))
     for system, digest in digests:
@@ -96,7 +98,7 @@ def encode_digests(digests: Sequence[tuple[str, Digest]]) -> bytes:
 
 
 def read_digests(reader: Reader) -> tuple[PackedDigest, ...]:
-    """Reads the body of a DIGEST."""
+    """Reads the body of a DIGEST message: the hashes of the sender's applied events, by system."""
     return tuple(
         PackedDigest(reader.text(), reader.binary(), reader.binary()) for _ in range(reader.integer(SYSTEMS_MAX))
     )
@@ -132,7 +134,7 @@ def _bytes_of_bits(count: int) -> int:
 
 
 def encode_vectors(table: ReplicaTable, vectors: Vectors) -> bytes:
-    """Returns the body of a VECTORS."""
+    """Returns the body of a VECTORS message, which lists the events that the sender has applied, by shard."""
     writer = Writer(table)
     writer.binary(vectors.base)
     writer.integer(len(vectors.shards))
@@ -149,7 +151,7 @@ def encode_vectors(table: ReplicaTable, vectors: Vectors) -> bytes:
 
 
 def read_vectors(reader: Reader) -> Vectors:
-    """Reads the body of a VECTORS.
+    """Reads the body of a VECTORS message, which lists the events that the sender has applied, by shard.
 
     Raises:
         CodecError: the body is malformed.

@@ -1,4 +1,4 @@
-"""Encodes a REPAIR: reduces the complete stores in a draft message to the parts that the peer lacks."""
+"""Encodes an anti-entropy REPAIR message, reducing each entry's CRDT state (store) to the part that the peer lacks."""
 
 from typing import Any
 
@@ -10,11 +10,11 @@ from crdtmesh.replication.state.rows import read_row
 
 
 def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
-    """Returns the body of a REPAIR. Changes no shared state, so it can run in a worker thread.
+    """Returns the body of a REPAIR message with only what the peer lacks. It may run in a worker thread.
 
     Args:
-        repair: the draft, whose entries have complete stores or packed rows.
-        theirs: the peer's applied set.
+        repair: the message with each entry's complete state, either decoded or still in its disk format.
+        theirs: the events that the peer has applied.
     """
     kept: list[Dot] = []
     table = repair.base.table
@@ -24,7 +24,7 @@ def encode_lacking(repair: messages.Repair, theirs: CausalContext) -> bytes:
 
 
 def _lacking(state: EntryState, theirs: CausalContext, kept: list[Dot]) -> Any:
-    """Returns the part of a store that the peer has not applied. Appends the other live dots to `kept`."""
+    """Returns the part of a CRDT state that the peer has not applied. Appends the other live dots to `kept`."""
     data_type, store = state.data_type, state.store
     if type(store) is bytes:
         store = read_row(store, state.context.table).store

@@ -21,11 +21,11 @@ def entry_messages(
 ) -> tuple[list[bytes], CausalContext]:
     """Builds the REPAIR messages that update a peer's copies of the given entries.
 
-    Entries that share a multi-key event with them are included.
+    Entries that were changed atomically with them (by a multi-key event) are included.
 
     Returns:
         The messages, and the events of these entries that the peer lacks. There are no messages if the peer lacks none,
-        or if it lacks trimmed events (`Shard.reaches`) and therefore needs a shard transfer.
+        or if it lacks events that are no longer indexed (`Shard.reaches`) and therefore needs the whole shard.
 
     Complexity: O(events that the peer lacks in the whole shard).
     """
@@ -55,11 +55,13 @@ def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> Cau
 
 
 def requested_entries(shard: Shard, name: tuple[str, str], missing: CausalContext) -> list[int]:
-    """Returns the numbers of the entries that a read requests: one entry and its expiry entry, or a prefix range.
+    """Returns the shard-local numbers of the entries that a quorum read requests.
+
+    These are one entry and the hidden entry that holds its expiry time, or the entries with a key prefix.
 
     Args:
         name: key and type name. If the type name is empty, the key is a prefix.
-        missing: for a prefix, only entries that own one of these dots are returned.
+        missing: for a prefix, only entries that were changed by one of these events are returned.
     """
     if name[1]:
         found = (shard.entries.find(each) for each in (name, expiry_key(EntryKey(shard.system, *name))[1:]))
@@ -73,6 +75,6 @@ def requested_entries(shard: Shard, name: tuple[str, str], missing: CausalContex
 
 
 def owners_of(shard: Shard, events: CausalContext) -> list[int]:
-    """Returns the numbers of the entries that own these dots."""
+    """Returns the shard-local numbers of the entries that these events changed."""
     owners = (number for first, last in events.intervals() for _, _, number in shard.owners_within(first, last))
     return list(dict.fromkeys(owners))

@@ -1,6 +1,6 @@
 """Anti-entropy rounds: find the events that a peer lacks, and send the entries that these events touched.
 
-    A                                     B                       (E is the applied set)
+    A                                     B                       (E is the set of applied events)
     DIGEST  hash of E, each system  ──►
             ◄── VECTORS  E of B, or its changes     for each shard that differs; one message per system
     REPAIR  entries, base, E of A   ──►             for each shard, in chunks that are each valid on their own
@@ -17,7 +17,8 @@ most differences are pushes in flight, so A sends only the events that are older
 records the events that only B has. If A still lacks B's events one grace period later, it requests them with a REPAIR
 that has only A's applied set and no entries.
 
-With a push tree (`push.tree`), rounds back off exponentially until a link fails or an event is found missing.
+If pushes are forwarded along a tree (`push.tree`), rounds back off exponentially until a link fails or an event is
+found missing.
 """
 
 import hashlib
@@ -54,8 +55,8 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# For this many rounds, a peer that may have missed pushes gets full repairs: all events that it lacks, including those
-# too recent for a normal round. There are two, because a slow disk may delay the first round.
+# For this many anti-entropy rounds, a peer that may have missed pushes gets full repairs: all events that it lacks,
+# including those too recent for a normal round. There are two, because a slow disk may delay the first round.
 _ROUNDS_IN_FULL: Final = 2
 
 # If pushes are forwarded along a tree, the gap between anti-entropy rounds doubles while nothing is missing, up to this
@@ -80,8 +81,9 @@ class Repairer:
 
     Attributes:
         catch_up: decides whether this replica has the events that its peers had.
-        history: knows which applied events are older than the grace period.
-        overfull: sessions that omitted oversized entries and need a shard transfer. `Exchange` drains this list.
+        history: knows which applied events are too old for their pushes to be still in flight.
+        overfull: repairs that omitted entries too large for a message, so that the peer needs the whole shard.
+            `Exchange` drains this list.
     """
 
     def __init__(self, kernel: Kernel, rng: random.Random) -> None:
@@ -91,7 +93,7 @@ class Repairer:
         self._streams: dict[str, Stream] = {}
         self._session_number = rng.getrandbits(32)
         self._digests_sent = 0
-        # Cached hash of each shard's applied set, with the revision for which it was computed.
+        # Cached hash of each shard's set of applied events, with the shard revision for which it was computed.
         self._digests: dict[ShardName, tuple[int, bytes]] = {}
         self.catch_up: Final = CatchUp(kernel)
         self.overfull: Final[list[RepairSession]] = []
@@ -100,8 +102,8 @@ class Repairer:
         # The peers that are sent all events that they lack, even recent ones (full repairs), and since when.
         self._in_full: dict[str, int] = {}
         self._missing: dict[ShardName, _MissingEvents] = {}
-        # The applied sets that this replica last sent to each peer, and those that it last received. Later messages
-        # contain only the changes to them.
+        # The sets of applied events that this replica last sent to each peer, and those that it last received. Later
+        # messages contain only the changes to them.
         self._sent = VectorMemory()
         self._received = VectorMemory()
         # Round intervals since events were last missing or a link changed. Drives the backoff of rounds.
@@ -113,7 +115,7 @@ class Repairer:
         return self._kernel.node < peer
 
     def begin_round(self, relay: Relay) -> None:
-        """Starts an anti-entropy round by sending a DIGEST to one peer.
+        """Starts an anti-entropy round by sending one peer the hashes of this replica's applied events (DIGEST).
 
         A peer that missed pushes is chosen first, and is sent all events that it lacks, even recent ones.
         """
@@ -134,11 +136,11 @@ class Repairer:
                 self.ask(chosen)
 
     def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
-        """Chooses the peer for a round if the push tree is on. Returns None for most rounds while nothing is missing.
+        """Chooses the peer for an anti-entropy round if pushes are forwarded along a tree, or None to skip the round.
 
-        Events that arrive by repair are not forwarded along the tree, so the tree neighbours probably lack them too.
-        After a repair, rounds therefore go to the neighbours until those events are old enough to be repaired (the
-        grace period), and then once more to each neighbour.
+        Most rounds are skipped while nothing is missing. Events that arrive by repair are not forwarded along the tree,
+        so the tree neighbours probably lack them too. After a repair, rounds therefore go to the neighbours until those
+        events are old enough to be repaired (the grace period), and then once more to each neighbour.
         """
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
@@ -162,7 +164,7 @@ class Repairer:
         self._in_full[peer] = self._kernel.now_ns
 
     def forget(self, peer: str) -> None:
-        """Drops the sessions and cached state of a peer whose link is down."""
+        """Drops the running repairs and cached state of a peer whose link is down."""
         self.reset_backoff()
         self._streams.pop(peer, None)
         self._in_full.pop(peer, None)
@@ -172,7 +174,7 @@ class Repairer:
         self._missing = {name: missing for name, missing in self._missing.items() if missing.peer != peer}
 
     def request_missing(self) -> None:
-        """Requests the events that were found missing one grace period ago and are still missing."""
+        """Requests the events that an earlier round found missing here, unless pushes have delivered them meanwhile."""
         due = {name: missing for name, missing in self._missing.items() if missing.due_ns <= self._kernel.now_ns}
         for name, (shard, peer, events, _) in due.items():
             del self._missing[name]
@@ -184,7 +186,7 @@ class Repairer:
             )
 
     def _request(self, shard: Shard) -> bytes:
-        """Returns the body of a REPAIR with only our applied set, which asks the peer for the events that we lack."""
+        """Returns the body of a REPAIR message that only lists our applied events, to ask the peer for the rest."""
         request = wire.Repair(
             shard=shard.number,
             session=self._next_session(),
@@ -203,7 +205,7 @@ class Repairer:
         return self._session_number
 
     def trimmed(self, shard: Shard) -> None:
-        """Ends the sessions that need events which were trimmed from a shard's index."""
+        """Ends the repairs of peers that lack events which were just trimmed from the shard's dot-to-entry index."""
         name = shard.system, shard.number
         for stream in self._streams.values():
             session = stream.sessions.get(name)
@@ -213,7 +215,7 @@ class Repairer:
     # --- sending and handling messages
 
     def ask(self, peer: str) -> None:
-        """Sends a peer a DIGEST of all systems."""
+        """Starts an anti-entropy round: sends a peer the hashes of the events applied here, by system (DIGEST)."""
         systems = self._kernel.systems
         self._grace.asked(peer, self._kernel.now_ns)
         self._digests_sent += 1
@@ -224,13 +226,13 @@ class Repairer:
         self._kernel.send_body(peer, wire.Kind.DIGEST, encode_digests(digests))
 
     def differing(self, digests: Mapping[str, Digest], systems: Systems) -> dict[str, list[int]]:
-        """Returns, for each system, the shards whose applied sets differ.
+        """Returns, for each system, the shards in which this replica and the sender of `digests` differ.
 
-        A system that one side lacks counts as empty.
+        Shards differ if they have applied different events. A system that one side lacks counts as empty.
         """
         nothing = self._digest_of([_EMPTY_DIGEST] * self._options.shards)
         found: dict[str, list[int]] = {}
-        # A DIGEST lists at most SYSTEMS_MAX systems. If it is full, the sender may have left out empty systems, so
+        # `digests` lists at most SYSTEMS_MAX systems. If it is full, the sender may have left out empty systems, so
         # their absence does not count as a difference.
         expected = systems.names if len(digests) < SYSTEMS_MAX else systems.names_for_digest(0)
         for name in sorted({*digests, *expected}):
@@ -246,7 +248,9 @@ class Repairer:
     def vectors(
         self, system: str, numbers: Iterable[int], systems: Systems, *, peer: str = "", mark: bytes = b""
     ) -> bytes:
-        """Returns a VECTORS message for some shards. Vectors that the peer has cached are encoded as changes.
+        """Returns a VECTORS message, which lists the events applied in each of these shards (the shard's *vector*).
+
+        Vectors that the peer has cached are encoded as changes.
 
         Args:
             system: the system of the shards. If it is unknown here, all vectors are empty.
@@ -277,7 +281,9 @@ class Repairer:
         return head + encode_vectors(held.table, Vectors(b"" if is_fresh else mark, tuple(vectors)))
 
     def expand(self, peer: str, system: str, vectors: Vectors) -> list[tuple[int, CausalContext]] | None:
-        """Expands a received VECTORS into complete vectors, and caches them. Returns None if its base is not cached.
+        """Decodes and caches a peer's sets of applied events (vectors), which may be deltas against cached vectors.
+
+        Returns None if the base of the deltas is not cached.
 
         Raises:
             CodecError: its changes do not fit the cached vectors.
@@ -304,9 +310,9 @@ class Repairer:
 
         Args:
             peer: the sender of the vectors.
-            vectors: shards, each with the peer's applied set.
-            is_back: True if the vectors came in a REPAIR, as a request for a full repair. False if they respond to a
-                DIGEST.
+            vectors: shards, each with the events that the peer has applied.
+            is_back: True if the peer requests all events that it lacks, even recent ones. False if it responds to a
+                round that this node started.
         """
         now_ns = self._kernel.now_ns
         if not is_back:
@@ -356,7 +362,7 @@ class Repairer:
     def _session_for(
         self, shard: Shard, theirs: CausalContext, *, in_full: bool, is_back: bool, now_ns: int
     ) -> RepairSession:
-        """Creates a session for the events that a peer lacks.
+        """Creates the repair session that sends a peer the entries of one shard whose events it lacks.
 
         Unless `in_full` is set, it skips entries whose missing events are so recent that their push may still arrive.
         """
@@ -367,14 +373,14 @@ class Repairer:
         return self._session(shard, theirs, wants_back=False, only=owners)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
-        """Handles an ACK by sending the next chunks. An unexpected ACK is ignored."""
+        """Sends the next chunks of a repair after the peer has acknowledged a chunk. An unexpected ACK is ignored."""
         stream = self._streams.get(peer)
         if stream is not None and stream.acknowledge(ack):
             stream.progress_ns = self._kernel.now_ns
             self._continue(peer, stream)
 
     def _on_written(self, peer: str, repair: wire.Repair, body: bytes | None) -> None:
-        """Sends a chunk that a thread has encoded, and the following chunks, unless its session has ended."""
+        """Sends a repair chunk that a thread has encoded, and the following chunks, unless its session has ended."""
         stream = self._streams.get(peer)
         if stream is not None and stream.draft is repair:
             stream.progress_ns = self._kernel.now_ns
@@ -407,7 +413,7 @@ class Repairer:
             self._streams.pop(peer, None)
 
     def _send(self, peer: str, stream: Stream, encoded: bytes | None) -> None:
-        """Finishes and sends the stream's current chunk."""
+        """Sends a peer the next chunk of entries of its repair, encoding the chunk first if `encoded` is None."""
         session, body = stream.end(encoded)
         if session.is_overfull:
             self.overfull.append(session)
@@ -425,7 +431,7 @@ class Repairer:
         return Digest(whole, tuple(shorts))
 
     def digest_of(self, shard: Shard) -> bytes:
-        """Returns the hash of a shard's applied set."""
+        """Returns the hash of the set of events that a shard has applied."""
         name = shard.system, shard.number
         cached = self._digests.get(name)
         if cached is None or cached[0] != shard.revision:

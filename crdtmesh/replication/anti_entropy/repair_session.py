@@ -32,9 +32,9 @@ from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
 
-# To fill a chunk, the session needs each entry's size. Estimates are upper bounds, so an entry estimated above this
-# size is encoded to measure it. For a large entry that is too slow, so it is measured only if its estimate exceeds the
-# message limit.
+# To fill a repair message, the sender needs each entry's size. Estimates are upper bounds, so an entry estimated above
+# this size is encoded to measure it. For a large entry that is too slow, so it is measured only if its estimate exceeds
+# the message limit.
 _MEASURED_ABOVE_BYTES: Final = 4096
 
 _RUN_BYTES: Final = 8
@@ -47,18 +47,18 @@ class RepairSession:
 
     Args:
         shard: the local shard.
-        theirs: the peer's applied set.
+        theirs: the events that the peer has applied.
         number: identifies the session in its chunks.
         chunk_bytes: target size of the entries in one chunk.
         wants_back: True if the peer has events that this replica lacks. The last chunk then requests them.
-        only: the numbers of the entries to send; entries that share multi-key events with them are added. If None, all
-            entries for which the peer lacks events are sent.
+        only: the shard-local numbers of the entries to send; entries changed atomically with them are added. If None,
+            all entries for which the peer lacks events are sent.
         options: define which entries are large. If None, all chunks are encoded on the loop.
 
     Attributes:
-        is_done: whether the last chunk has been drafted.
-        is_overfull: True if entries that must be sent together exceed one message, so that the peer needs a shard
-            transfer.
+        is_done: whether the entries of the last chunk have been selected.
+        is_overfull: True if entries that must be sent together exceed one message, so that the peer needs the whole
+            shard.
     """
 
     __slots__ = (
@@ -114,12 +114,14 @@ class RepairSession:
         return not self._queue and not self._wants_back
 
     def chunk(self, clock: int, *, may_wait: bool) -> tuple[bytes, bool]:
-        """Encodes the next REPAIR on the loop. Returns its body, and whether it asks for an ACK."""
+        """Encodes the next chunk of entries without a thread. Returns the message body, and whether it wants an ACK."""
         repair, body = self.draft(clock, may_wait=may_wait)
         return self.written(repair, body), repair.wants_ack
 
     def draft(self, clock: int, *, may_wait: bool) -> tuple[messages.Repair, bytes | None]:
-        """Drafts the next REPAIR. It fits in one payload unless a multi-key event or a large entry needs more.
+        """Selects the entries of the next REPAIR message.
+
+        The message fits in one link payload, unless a large entry or entries that were changed atomically need more.
 
         Args:
             may_wait: request an ACK even if this is the session's last chunk.
@@ -145,7 +147,7 @@ class RepairSession:
         return repair, body
 
     def written(self, repair: messages.Repair, body: bytes | None) -> bytes:
-        """Returns the body to send for a drafted chunk. Encodes it now if `body` is None because the thread failed.
+        """Returns the body to send for a message from `draft`. Encodes it now if `body` is None (the thread failed).
 
         If the body is too large, the chunk is sent without its entries and `is_overfull` is set.
         """
@@ -158,15 +160,15 @@ class RepairSession:
 
     @property
     def sent_chunks(self) -> int:
-        """The number of chunks drafted so far."""
+        """The number of REPAIR messages that this session has built so far."""
         return self._next_chunk
 
     def _refresh(self) -> None:
         """Updates the causal contexts for the next chunk with the dots that arrived since the previous chunk.
 
-        The shared `base` is updated too: this replica may meanwhile have learned of, and removed, a dot that the peer
-        has applied (scenario `removal_learnt_between_chunks`). The applied set that the peer reported at the start is
-        still safe to use, because applied sets only grow.
+        `_base`, the context that makes the peer drop removed elements, is updated too: this replica may meanwhile have
+        learned of, and removed, a dot that the peer has applied (scenario `removal_learnt_between_chunks`). The set of
+        applied events that the peer reported at the start is still safe to use, because it only grows.
         """
         self._base = self.shard.known.intersection(self.theirs)
         for first, last in self.shard.known.difference(self._seen).intervals():
@@ -175,7 +177,7 @@ class RepairSession:
         self._seen = self._seen.union(self.shard.known)
 
     def _select_entries(self) -> tuple[list[int], list[tuple[Dot, Dot]]]:
-        """Selects the entries of the next chunk. Entries that share a multi-key event are never split."""
+        """Selects the entries of the next repair message. Entries that were changed atomically stay together."""
         numbers: dict[int, None] = {}
         spans: dict[tuple[Dot, Dot], None] = {}
         size = 0
@@ -198,9 +200,9 @@ class RepairSession:
         return list(numbers), list(spans)
 
     def _closure(self, number: int, spans: dict[tuple[Dot, Dot], None]) -> tuple[list[int], int]:
-        """Returns an entry together with all entries that multi-key events link to it, and their total size.
+        """Returns an entry, all entries linked to it by atomic multi-key updates, and their total size.
 
-        Stops at the size limit.
+        They must be sent in one message. Stops once they exceed `REPAIR_BYTES_MAX`.
         """
         found = {number: None}
         waiting = [number]
@@ -235,7 +237,7 @@ class RepairSession:
         return self._size(entry, is_exact=is_exact) + len(entry.key.key) + around
 
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
-        """Estimates how many bytes are sent for an entry's store.
+        """Estimates how many bytes are sent for an entry's CRDT state.
 
         Above `_MEASURED_ABOVE_BYTES`, the size is scaled by the share of dots that the peer lacks. From
         `OFFLOAD_BYTES_MIN` on, counting dots is slow, so the full size is used unless `is_exact` is set.
@@ -273,13 +275,13 @@ class RepairSession:
 
     def _entry(self, number: int) -> Entry:
         entry = self.shard.entries.peek(number)
-        # The entry exists: it was either just found, or it still has dots in the index, and such entries are never
-        # dropped.
+        # The entry exists: it was either just found, or it still has dots in the shard's dot-to-entry index, and such
+        # entries are never dropped.
         assert entry is not None
         return entry
 
     def _entry_state(self, number: int, *, is_copied: bool) -> EntryState:
-        """Returns an entry's complete store, or its row if it is packed, with the entry's dots that the peer lacks."""
+        """Returns an entry's complete state (as bytes if it is not decoded), with its dots that the peer lacks."""
         row = self.shard.entries.packed(number)
         if row is not None:
             name = EntryName(*name_in(row))

@@ -1,4 +1,4 @@
-"""Flow control for repairs: runs the sessions for one peer in sequence, and limits the bytes in flight."""
+"""Flow control for anti-entropy: repairs a peer's shards one after another, and limits the bytes in flight."""
 
 from collections import deque
 from typing import Final, NamedTuple
@@ -11,7 +11,7 @@ ShardName = tuple[str, int]
 
 
 class _Sent(NamedTuple):
-    """A chunk in flight. `asks` is True if it requested an ACK."""
+    """An unacknowledged repair message. `asks` is True if it requested an ACK."""
 
     session: int
     chunk: int
@@ -20,7 +20,7 @@ class _Sent(NamedTuple):
 
 
 class Stream:
-    """The repair sessions for one peer.
+    """The anti-entropy repairs for one peer: one session per shard, each sending its entries in chunks.
 
     Attributes:
         sessions: the sessions that have chunks left, by shard, oldest first.
@@ -49,7 +49,10 @@ class Stream:
         return self._in_flight < bytes_max or not any(sent.asks for sent in self._sent)
 
     def begin(self, clock: int, bytes_max: int) -> tuple[RepairSession, wire.Repair, bytes | None]:
-        """Drafts the next chunk. Returns its session, the draft, and the body or None if a thread must encode it."""
+        """Builds the next repair message. Returns its session, the message, and its encoded body.
+
+        The body is None if a thread must encode it.
+        """
         session = next(iter(self.sessions.values()))
         more = len(self.sessions) > 1
         repair, body = session.draft(clock, may_wait=more and 4 * self._unasked >= bytes_max)
@@ -57,7 +60,7 @@ class Stream:
         return session, repair, body
 
     def end(self, encoded: bytes | None) -> tuple[RepairSession, bytes]:
-        """Counts the drafted chunk as in flight. Returns its session and the body to send."""
+        """Counts the message that `begin` built as in flight. Returns its session and the body to send."""
         draft, self.draft = self.draft, None
         assert draft is not None
         name, session = next(iter(self.sessions.items()))
@@ -70,7 +73,7 @@ class Stream:
         return session, body
 
     def drop(self, name: ShardName) -> None:
-        """Ends the session of a shard, and discards its drafted chunk."""
+        """Ends the repair of a shard, and discards its message that is still being encoded, if any."""
         if name == next(iter(self.sessions), None):
             self.draft = None
         self.sessions.pop(name, None)

@@ -1,11 +1,11 @@
-"""Delta encoding of vectors (applied sets): each is sent in full, or as its changes since the previous message.
+"""Delta encoding of *vectors*, the sets of events that shards have applied, for anti-entropy messages.
 
-After a DIGEST that differs, a replica sends the applied set of each differing shard, at 20 bytes for every replica id
-that ever wrote to it. If both peers cache the last vectors, the changes take only two bytes for each replica id with
-new writes. The requester's DIGEST carries a *mark*, a hash of its cached copy of the responder's vectors. If the mark
-matches the responder's own cache, the responder sends changes. Otherwise it sends full vectors, and both caches start
-again. Either side may therefore evict its cache at any time, which bounds memory. Changes name the mark on which they
-are based, so late and duplicate messages are ignored.
+If the hashes in a peer's DIGEST differ from its own, a replica sends the vector of each differing shard, at 20 bytes
+for every replica id that ever wrote to it. If both peers cache the last vectors, the changes take only two bytes for
+each replica id with new writes. The requester's DIGEST carries a *mark*, a hash of its cached copy of the responder's
+vectors. If the mark matches the responder's own cache, the responder sends changes. Otherwise it sends full vectors,
+and both caches start again. Either side may therefore evict its cache at any time, which bounds memory. Changes name
+the mark on which they are based, so late and duplicate messages are ignored.
 
 Replica ids in the cached vector are referred to by their index in byte order, which both sides can compute.
 """
@@ -19,8 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.anti_entropy.messages import MARK_BYTES, Changes
 
-# Limit on the size of one cache, counted in the start and end points of its dot ranges, at 8 to 40 bytes each. It is
-# enough for 30 peers, 16 shards and 250 replica ids.
+# Limit on the size of a `VectorMemory`, counted in the start and end points of its dot ranges, at 8 to 40 bytes each.
+# It is enough for 30 peers, 16 shards and 250 replica ids.
 REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 
@@ -97,14 +97,16 @@ def _ordered(context: CausalContext) -> list[int]:
 
 
 class Remembered(NamedTuple):
-    """A cached vector and its hash."""
+    """A cached set of the events that a shard had applied, and its hash."""
 
     applied: CausalContext
     digest: bytes
 
 
 class VectorMemory:
-    """Caches the last vector of each shard that was exchanged with each peer, in one direction.
+    """Caches each shard's vector (set of applied events) as last sent to, or last received from, each peer.
+
+    The next anti-entropy round then needs to send only the changes.
 
     Args:
         bounds_max: limit on the interval bounds of all cached vectors. The least recently used peer is evicted first.
@@ -118,11 +120,11 @@ class VectorMemory:
         self._peers: dict[str, dict[str, dict[int, Remembered]]] = {}
 
     def of(self, peer: str, system: str) -> Mapping[int, Remembered]:
-        """Returns the cached vectors of a peer and system, by shard."""
+        """Returns the sets of applied events that were last exchanged with a peer for a system, by shard."""
         return self._peers.get(peer, {}).get(system, {})
 
     def mark(self, peer: str, system: str) -> bytes:
-        """Returns a hash of the cached vectors of a peer and system; empty if there are none."""
+        """Returns a hash of the cache for a peer and system, to compare with the peer's; empty if there is none."""
         shards = self.of(peer, system)
         if not shards:
             return b""
@@ -132,7 +134,7 @@ class VectorMemory:
         return hashed.digest()
 
     def remember(self, peer: str, system: str, vectors: Sequence[tuple[int, Remembered]], *, is_fresh: bool) -> None:
-        """Caches vectors by reference, so they must not change afterwards.
+        """Caches vectors (sets of applied events) by reference, so they must not change afterwards.
 
         Args:
             peer: the peer that sent or received them.

@@ -1,4 +1,4 @@
-"""Chooses the ballots that this node proposes, and applies this node's own promises to its requests."""
+"""Chooses the ballots that this node proposes, and checks its writes against the ballots that it has promised."""
 
 from random import Random
 from typing import Final
@@ -30,7 +30,7 @@ class BallotSelection:
         self._rng = rng
 
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
-        """Chooses the first ballot of a prepare, promises it locally, and returns it.
+        """Chooses the first ballot of a Paxos prepare, promises it locally, and returns it.
 
         Returns `ballot` itself unless it is `NO_BALLOT`, or `above` or a local promise has overruled it.
         """

@@ -1,12 +1,13 @@
 """Bootstrap: a new node forms a single-node mesh, and may later dissolve it to join another mesh.
 
-`bootstrap_status` explains which of two meshes must dissolve. The *bootstrap record* holds the time that the node has
-run alone, and is replicated with the voter list so that joining nodes know it too.
+`bootstrap_status` explains which of two meshes must dissolve. The *bootstrap record* holds the time that the first
+voter has run alone, and is replicated with the voter list so that joining nodes know it too.
 
 Dissolving the mesh is called *yielding*. It makes these changes atomically, in memory and in one commit:
 
 1. Values that the node wrote under a ballot are rewritten without a ballot. They survive where the other mesh has no
-   value, and lose against any value with a ballot. An actor's next turn receives the losing state (`resolve`).
+   value, and lose against any value with a ballot. An actor's next turn receives the losing state in its `resolve`
+   handler.
 2. All names are removed from the node's voter lists. The node continues as a new node, and counts toward quorum once it
    has caught up.
 3. In-flight writes under a ballot end with the outcome `unknown`. Otherwise the voters of the other mesh could confirm
@@ -50,7 +51,8 @@ _STAMPS: Final = STAMPS_TAG.encode()
 class _BootstrapRecord(NamedTuple):
     """The replicated record of how a mesh began: its first voter, how long it ran alone, and a tag of its disk.
 
-    `step` encodes the time as in `BootstrapStatus.step`. All fields are empty if the record is unknown.
+    The voter ran alone for about 2**step seconds (see `BootstrapStatus.step`). All fields are empty if the record is
+    unknown.
     """
 
     first_voter: str = ""
@@ -62,7 +64,7 @@ class Bootstrap:
     """Creates a mesh with this node as its only voter, and dissolves that mesh if the node must join another.
 
     Args:
-        updates: used to write the bootstrap record and the voter lists.
+        updates: used to write the voter lists and the record of the mesh's first voter and age.
         recovery: decides whether this node counts toward quorum.
         coordinator: holds the in-flight writes.
     """
@@ -77,13 +79,16 @@ class Bootstrap:
         self._coordinator = coordinator
 
     def status(self) -> BootstrapStatus:
-        """Returns this node's bootstrap status. Complexity: O(1) while the voter list is unchanged."""
+        """Returns whether this node is in no mesh, a single-node mesh (and how old that is), or a larger mesh.
+
+        Complexity: O(1) while the voter list is unchanged.
+        """
         voters = self._voters.of(MESH_SYSTEM)
         if not voters or self._recovery.is_new_without_majority:
             return NEW
         record = self._read_record()
-        # A list with one name proves a single-node mesh only if the bootstrap record names the same node. Otherwise the
-        # rest of a longer list may not have arrived yet.
+        # A list with one name proves a single-node mesh only if that node is also recorded as the mesh's first voter.
+        # Otherwise the rest of a longer list may not have arrived yet.
         is_single = voters == {record.first_voter} and record.step < SEVERAL
         return single_node_status(*record) if is_single else BootstrapStatus()
 
@@ -115,18 +120,21 @@ class Bootstrap:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
     def record_doubled_age(self) -> None:
-        """Records that this node's time as the sole voter has doubled. Does nothing if the disk has failed."""
+        """Records that this node's time as the sole voter has doubled. Does nothing if the disk has failed.
+
+        If two single-node meshes meet, the younger mesh dissolves and joins the older.
+        """
         record = self._read_record()
         if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
             self._write_record(record.step + 1, record.disk_tag)
             self.loaded()
 
     def follow(self) -> None:
-        """Updates the bootstrap record after a change of the voter list.
+        """Updates the record of the mesh's first voter and age after a change of the voter list.
 
         Once a mesh has had several voters, the record says so, and the mesh never dissolves to join another.
 
-        A mesh that an older release bootstrapped has no bootstrap record, so one of its voters writes the record here.
+        A mesh that an older release created has no such record, so one of its voters writes the record here.
         """
         if self._kernel.read_only_reason is not None:
             return

@@ -6,9 +6,10 @@ a majority by itself. Its writes could then replace the values of an existing me
     n0 to n2 sold a ticket to anna. n3 is added, and finds no peers yet. It sells it to bert, under a later ballot.
     The links come up, and bert's ballot replaces the value that the three nodes had confirmed.
 
-Therefore, when two meshes meet, a *single-node* mesh may have to *yield* before any state is exchanged (`bootstrap`). A
-mesh is single-node if its voter list has never had a second name. It yields to a multi-node mesh, and to a single-node
-mesh that has run for longer. Two multi-node meshes are merged as they are, and the later ballot wins.
+Therefore, when two meshes meet, a *single-node* mesh may have to *yield* (dissolve and join the other) before any state
+is exchanged (`bootstrap`). A mesh is single-node if its voter list has never had a second name. It yields to a
+multi-node mesh, and to a single-node mesh that has run for longer. Two multi-node meshes are merged as they are, and
+the later ballot wins.
 
 Nodes of earlier releases send no status. They are treated as a multi-node mesh, so they lose nothing.
 """
@@ -22,15 +23,15 @@ SEVERAL: Final = 64
 LONG_STEP: Final = 25
 """The greatest age (`BootstrapStatus.step`) of a single-node mesh: 2**25 s, about a year.
 
-It is also assumed if the mesh has no bootstrap record, for example because an older release created it.
+It is also assumed if the mesh has no record of its age, for example because an older release created it.
 """
 
 _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# Limit on `first_voter`. The status is sent as a capability string in a link's hello, which may have 32 bytes including
-# the prefix, the step and a separator.
+# Limit on `BootstrapStatus.first_voter`. The status is sent as a capability string in a link's hello, which may have 32
+# bytes including the prefix, the step and a separator.
 _FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8
@@ -64,7 +65,7 @@ class BootstrapStatus(NamedTuple):
         return self.step < other.step or (self.step == other.step and self.first_voter > other.first_voter)
 
     def capabilities(self) -> tuple[str, ...]:
-        """Encodes this status as capabilities for a link's hello."""
+        """Encodes this status as capability strings for the handshake (hello) of a peer link."""
         if self.step == SEVERAL:
             return ()
         words = {NEW: _NEW, INVITED: _INVITED}
@@ -90,7 +91,7 @@ def single_node_status(name: str, step: int, disk_tag: str) -> BootstrapStatus:
 
 
 def status_in(capabilities: Iterable[str]) -> BootstrapStatus:
-    """Parses the bootstrap status in a hello. A missing or unknown status is treated as a multi-node mesh."""
+    """Parses which mesh a peer belongs to from its handshake. A missing or unknown status means a multi-node mesh."""
     said = next((each.removeprefix(_CAPABILITY) for each in capabilities if each.startswith(_CAPABILITY)), "")
     if said in (_NEW, _INVITED):
         return NEW if said == _NEW else INVITED

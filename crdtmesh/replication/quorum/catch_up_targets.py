@@ -1,4 +1,4 @@
-"""Catch-up targets: the events and promises that this node must obtain to have caught up with a peer.
+"""Catch-up targets: the replication events and Paxos promises that this node must obtain to have caught up with a peer.
 
 The targets are fixed at the time when the peer responds.
 """
@@ -11,7 +11,8 @@ from crdtmesh.replication.state.shard import Shard
 class CatchUpTargets:
     """What one peer reported in response to a catch-up request (TELL).
 
-    This is its applied sets, the parts of its promises (INHERIT messages) that have arrived, and its voter status.
+    This is the events that it has applied in each shard, which parts of its Paxos promises have arrived, and whether it
+    counts toward quorum.
     """
 
     __slots__ = ("_missing", "by_system", "is_complete", "parts", "status")
@@ -21,11 +22,11 @@ class CatchUpTargets:
         self.parts: set[int] = set()
         self.is_complete = False
         self.status = VoterStatus.COUNTED
-        # The system and position of the target that the last check found unreached.
+        # The shard that was behind at the last check: its system, and its position in `by_system`.
         self._missing = ("", 0)
 
     def end(self, count: int) -> None:
-        """Marks the response complete if all `count` MARK and INHERIT messages that the peer sent have arrived."""
+        """Marks the peer's response complete if all `count` messages that list its events and promises have arrived."""
         self.is_complete = count <= len(self.by_system) + len(self.parts)
 
     @property

@@ -62,8 +62,8 @@ WIDEN_NS_MAX: Final = 2_000_000_000
 # 30 ms). Until then a voter may drop the request, if it does not know the request's system.
 LIST_PROPAGATION_NS: Final = 100_000_000
 
-# Bits of the random number at which request numbers start in each run, so that late responses to an earlier run are
-# ignored. The upper half of the range stays free for counting up.
+# Bits of the random number at which request numbers start in each process, so that late responses to requests from
+# before a restart are ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS: Final = 58
 
 
@@ -72,12 +72,13 @@ class Coordinator:
 
     Args:
         recovery: decides whether this node counts toward quorum.
-        registrations: provides the configuration id of the voter list.
+        registrations: provides the hash that identifies the current voter list.
         promises: the ballots that this node has promised as a voter.
         rng: for the backoff under ballot contention, and for the first request number.
 
     Attributes:
-        behind_ms: for each voter, how far its wall clock was behind this node's at its last response to a range read.
+        behind_ms: for each voter, how far its wall clock was behind this node's at its last response to a read of a key
+            prefix.
     """
 
     def __init__(
@@ -190,7 +191,7 @@ class Coordinator:
     # --- responses from voters
 
     def on_confirmed(self, peer: str, number: int) -> None:
-        """Handles CONFIRMED: a voter has the events of a batch on disk."""
+        """Handles CONFIRMED: a voter has the batch of writes with this request number on disk."""
         self._choice.answered(peer)
         batch = self._batches.get(number)
         if batch is not None and peer in batch.asked:
@@ -217,7 +218,8 @@ class Coordinator:
         """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
 
         A batch that was written without a ballot is sent again as ACCEPT, to learn which of its entries the voter
-        refuses. In response to a range read, the message is no refusal: it only carries the voter's wall clock.
+        refuses. In response to a read of a key prefix, the message is no refusal: it only carries the voter's wall
+        clock.
         """
         self._choice.answered(peer)
         batch, read = self._batches.get(refused.number), self._reads.get(refused.number)
@@ -244,7 +246,7 @@ class Coordinator:
             self._at(0, read.number)
 
     def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
-        """Handles LACKS: sends a voter the entries of the batch's events that it has not applied."""
+        """Handles LACKS: a voter cannot confirm a write because it lacks events, so sends it the changed entries."""
         self._choice.answered(peer)
         batch = self._batches.get(lacks.number)
         if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
@@ -252,7 +254,7 @@ class Coordinator:
             self._sender.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
 
     def on_has(self, peer: str, shard: Shard, has: quorum_wire.Has) -> None:
-        """Handles HAS: records a voter's applied set as its response to a read.
+        """Handles HAS, the end of a voter's response to a quorum read: records which events the voter has applied.
 
         The message is ignored unless this node has applied the entry's events, which the voter sent just before it.
         """
@@ -266,7 +268,7 @@ class Coordinator:
     # --- the disk and the peers
 
     def own_committed(self, number: int) -> None:
-        """Records that the events of a batch are on this node's disk."""
+        """Records that the batch of quorum writes with this request number is on this node's disk."""
         batch = self._batches.get(number)
         if batch is not None:
             batch.is_own_done = True
@@ -274,7 +276,7 @@ class Coordinator:
             self._complete_ready(batch)
 
     def own_failed(self, number: int, reason: str) -> None:
-        """Fails all calls of a batch, because its events could not be written to this node's disk."""
+        """Fails all calls of a batch of quorum writes, because it could not be written to this node's disk."""
         batch = self._batches.pop(number, None)
         for waiter in batch.waiters if batch is not None else ():
             self._kernel.answer(CommitFailed(waiter.ticket, reason))
@@ -326,7 +328,7 @@ class Coordinator:
             self._ask_for_entry(read)
 
     def flush(self) -> None:
-        """Sends the batches created since the last flush, and recounts responses if the voters have changed."""
+        """Sends the quorum writes collected since the last call, and recounts responses if the voters have changed."""
         if self._open:
             fresh, self._open = self._open, {}
             for batch in fresh.values():
@@ -368,14 +370,14 @@ class Coordinator:
             self._kernel.wait(OwnCopy(batch.number))
 
     def _ask(self, batch: Batch) -> None:
-        """Sends a batch to as many more voters as its level needs, or to all voters once it is overdue (widened)."""
+        """Asks as many more voters to confirm a batch of writes as its level needs, or all once it is overdue."""
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
             self._sender.confirm(peer, batch)
 
     def _complete_ready(self, batch: Batch) -> None:
-        """Completes the calls that have reached their level or have been preempted.
+        """Completes the calls that enough voters have confirmed, and fails those that a higher ballot has preempted.
 
         No call completes before the events are on this node's disk, because its result may depend on local state that
         is not stored yet.
@@ -515,7 +517,7 @@ class Coordinator:
     # --- helpers
 
     def _follow_voters(self) -> None:
-        """Recounts and resends open requests if a voter list or this node's own voter status has changed."""
+        """Recounts and resends open requests if the voters, or whether this node counts toward quorum, changed."""
         has_changed = False
         for system, before in self._voter_views.items():
             now = self._voters.of(system), self._recovery.counts(system)

@@ -9,8 +9,8 @@ time would remove the content of a live entry:
 
 An expired entry is therefore *held*: it is hidden from readers but not removed. It is released once all members have
 responded to a poll of its shard that began after the expiry. The members are the system's voters and the peers that are
-about to become voters. A *poll* is a range read at all voters, so it fetches every lifetime extension that any voter
-has applied.
+about to become voters. A *poll* is a read of the whole shard at all voters, so it fetches every lifetime extension that
+any voter has applied.
 
 Each response includes the voter's wall clock. An entry that is still live by any voter's clock stays held, so a single
 fast clock removes nothing. An unreachable voter or a slow clock delays the removal by at most `expiry_wait_ms_max`, and
@@ -28,9 +28,9 @@ from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, TAKEOVER_MS, Expiry
 
 POLL_INTERVAL_MS: Final = 2_000
-"""Minimum interval between polls of a shard.
+"""Minimum interval between polls of a shard: reads from all voters that precede the removal of expired entries.
 
-Polls are rationed because each carries the shard's applied set, about 20 bytes per replica id that ever wrote to it.
+Polls are rationed because each lists the applied events, at about 20 bytes per replica id that wrote to the shard.
 """
 
 POLL_AGAIN_MS: Final = 10_000
@@ -72,7 +72,7 @@ class Poll(NamedTuple):
 
 
 class _Held:
-    """The expired entries of one shard that wait for a poll."""
+    """A shard's expired entries that wait for a poll: a read from all voters, in case one extended a lifetime."""
 
     __slots__ = ("confirmed_ms", "entries", "is_polled", "next_ms", "waits_ns")
 
@@ -88,10 +88,10 @@ class _Held:
 
 
 class Polls:
-    """Holds expired entries until all members have responded to a poll.
+    """Delays the removal of expired entries until all voters were polled, in case one has extended a lifetime.
 
     Args:
-        quorum: knows the members, and runs the polls.
+        quorum: knows the voters, and runs the polls as quorum reads.
         expiry: the queue to which an entry returns when it may be removed.
 
     Attributes:
@@ -108,7 +108,7 @@ class Polls:
         self.due_ms = NEVER_DUE_MS
 
     def __len__(self) -> int:
-        """Number of entries that are held."""
+        """Number of expired entries whose removal waits for a poll of the voters."""
         return sum(len(held.entries) for held in self._held.values())
 
     def allow(self, key: EntryKey, shard: int, since_ms: int, *, wall_ms: int) -> bool:
@@ -133,7 +133,7 @@ class Polls:
         return False
 
     def tick(self, wall_ms: int) -> None:
-        """Polls the shards that hold entries. Complexity: O(1) while none is due."""
+        """Polls the voters for each shard with expired entries to remove. Complexity: O(1) while no poll is due."""
         if wall_ms < self.due_ms:
             return
         self.due_ms = NEVER_DUE_MS
@@ -145,7 +145,7 @@ class Polls:
             self._want_tick(held)
 
     def on_result(self, poll: Poll, error: str | None) -> None:
-        """Handles the end of a poll.
+        """Handles the end of a read from all voters. If all responded, the expired entries may be removed.
 
         `error` is None if the poll got as many responses as there were voters at its start.
         """
@@ -168,7 +168,7 @@ class Polls:
         self._want_tick(held)
 
     def hurry(self) -> None:
-        """Releases all held entries without waiting for unreachable members, because memory is short."""
+        """Allows the removal of all expired entries without waiting for the other voters, because memory is short."""
         self._hurried_ms = self._expiry.wall_ms + HURRY_MS
         for held in self._held.values():
             held.waits_ns = None
@@ -181,7 +181,7 @@ class Polls:
         return (self._quorum.voters.of(system) | self._quorum.recovery.unlisted) - {self._kernel.node}
 
     def _is_alone(self, system: str) -> bool:
-        """Returns whether this node is the only member.
+        """Returns whether this node is the only voter, and no peer may be about to become a voter.
 
         Returns False if no voters are known, because this node may be about to join a mesh.
         """
@@ -211,7 +211,7 @@ class Polls:
         )
 
     def _wait(self, held: _Held, wall_ms: int) -> None:
-        """Schedules another poll, because a member is unreachable or its clock has not reached the expiry."""
+        """Schedules another poll of the voters, because one is unreachable or its clock has not reached the expiry."""
         held.waits_ns = self._kernel.now_ns if held.waits_ns is None else held.waits_ns
         held.next_ms = wall_ms + min(POLL_AGAIN_MS, self._kernel.options.expiry_wait_ms_max)
 
@@ -224,7 +224,7 @@ class Polls:
         return wall_ms - max(0, distances[-1 if by_all else len(distances) // 2] - GRACE_MS)
 
     def _overdue_ms(self, system: str, held: _Held, wall_ms: int) -> int:
-        """Returns the time before which expired entries may be removed although no poll has reached all members.
+        """Returns the time before which expired entries may be removed although not all voters have confirmed that.
 
         It is the voters' median clock minus `expiry_wait_ms_max`. Returns -1 until the shard has waited that long.
         """

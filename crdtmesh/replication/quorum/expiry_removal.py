@@ -14,7 +14,7 @@ from crdtmesh.replication.state.expiry import GRACE_MS, TAKEOVER_MS, Expiry
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.updates import Updates
 
-# Entries that one tick handles. A removal takes about 20 µs.
+# Limit on the expired entries that one tick handles. A removal takes about 20 µs.
 _PER_TICK_MAX: Final = 256
 
 
@@ -24,7 +24,8 @@ class ExpiryRemoval:
     Args:
         expiry: knows when entries expire.
         polls: checks with the voters before a removal.
-        updates: creates the event that removes an entry and its companion entry.
+        updates: creates the event that removes an entry together with its hidden bookkeeping entries, such as its
+            expiry time.
 
     Attributes:
         count: how many entries this node has removed.
@@ -39,7 +40,7 @@ class ExpiryRemoval:
         self.count = 0
 
     def tick(self, wall_ms: int) -> None:
-        """Hides and removes the entries that are due."""
+        """Hides expired entries from readers, and removes those whose removal is due."""
         expiry = self._expiry
         self._polls.tick(wall_ms)
         for _ in range(_PER_TICK_MAX):

@@ -42,7 +42,7 @@ RENEW_NS: Final = 500_000_000
 """Interval between renewals. The lease stays valid as long as a round trip takes less than 1.5 s."""
 
 GRACE_NS: Final = 10_000_000_000
-"""How long a node without a majority waits before it starts durable work anyway (see `LeaseState`).
+"""How long a node without a majority waits before it starts durable calls and jobs anyway (see `LeaseState`).
 
 The wait begins when the node starts or loses its majority.
 """
@@ -57,7 +57,7 @@ _EMPTY_RANGE: Final = EntryName("\x1f", "")
 
 
 class LeaseState(enum.Enum):
-    """Which durable work a node may start."""
+    """Which durable work (stored tasks such as durable calls and jobs) a node may start."""
 
     WAITING = enum.auto()
     """No durable work may start: the node is catching up, or has lacked a majority for less than `GRACE_NS`."""
@@ -70,7 +70,9 @@ class LeaseState(enum.Enum):
 
 
 class Lease:
-    """Renews the lease, and catches up with peers on request.
+    """Decides whether this node may start durable calls and jobs: it needs recent answers from a majority of voters.
+
+    It also fetches the peers' events (catches up), after each expiry of the lease and on request.
 
     Args:
         next_number: returns a request number that the coordinator does not use.
@@ -158,7 +160,7 @@ class Lease:
         self.state, self.until_ns = LeaseState.WAITING, 0
 
     def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
-        """Records a voter's answer to a renewal; answers to other requests are ignored."""
+        """Records a voter's answer to a lease renewal, and its wall clock; answers to other requests are ignored."""
         asked_ns, now_ns = self._requests.get(answer.number), self._kernel.now_ns
         if asked_ns is None or asked_ns + FRESH_NS <= now_ns:
             return
@@ -178,18 +180,21 @@ class Lease:
             targets.end(told.marks)
 
     def peer_up(self) -> None:
-        """Renews at once, because the new link may complete a majority."""
+        """Renews the lease at once, because the new link may complete a majority."""
         self._renew_ns = 0
         self._kernel.due.add(FlushStep.LEASE)
 
     def peer_down(self, peer: str, *, now_ns: int) -> None:
-        """Abandons the catch-up with a peer. Its last answer still counts until it expires."""
+        """Abandons the catch-up with a peer. Its last answer to a lease renewal still counts until it expires."""
         self._pulls.pop(peer, None)
         self._unlinked_ns = now_ns
         self._kernel.due.add(FlushStep.LEASE)
 
     def evaluate(self) -> None:
-        """Sends the requests that are due, and updates `state`. Complexity: O(voters + shards being fetched)."""
+        """Sends the lease renewals and catch-up requests that are due, and updates `state`.
+
+        Complexity: O(voters + shards being fetched).
+        """
         now_ns = self._kernel.now_ns
         self._notice_expiry()
         self._follow_voters()
@@ -277,7 +282,7 @@ class Lease:
     # --- catching up
 
     def _catch_up(self, *, is_repeat: bool) -> None:
-        """Finishes the catch-up with each peer whose events have arrived, and starts the latest round where needed."""
+        """Finishes the catch-up with each peer whose events have arrived, and asks the peers that still need asking."""
         for peer, (number, targets) in list(self._pulls.items()):
             if targets.are_reached:
                 del self._pulls[peer]
@@ -295,8 +300,8 @@ class Lease:
     def _may_be_asked(self, peer: str) -> bool:
         """Returns whether catching up with a peer would prove anything.
 
-        It does not for a voter that has not answered a recent renewal, because that voter may have restarted with an
-        empty disk.
+        It does not for a voter that has not answered a recent lease renewal, because that voter may have restarted with
+        an empty disk.
         """
         asked_ns = self._answered.get(peer)
         return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)

@@ -1,4 +1,4 @@
-"""Messages of the quorum protocol and their encoding. E is the sender's applied set.
+"""Messages of the quorum protocol and their encoding. E is the set of events that the sender has applied.
 
     requester                              voter
     CONFIRM  number, events, is_urgent ──►              respond when these events are applied and on disk
@@ -19,8 +19,8 @@
     CONFIRM, READ marked "no ballot"   ──►              as usual, unless a ballot was promised for the entry
              ◄── REFUSED  number, ballot                if so; the requester then follows a CONFIRM with an ACCEPT
 
-The requester chooses the request numbers. They start at a random value in each run, so that a response to an earlier
-run of the same node is ignored. A number also contains the configuration id of the requester's voter list
+The requester chooses the request numbers. They start at a random value in each process, so that a response to a request
+from before a restart is ignored. A number also contains the configuration id, a hash of the requester's voter list
 (`quorum.voter_registrations`), and a voter with a different list defers its response. Nodes of commit a01a7e5 neither
 set nor read the configuration id.
 
@@ -52,10 +52,12 @@ _COUNTER_BITS: Final = 27
 _WITHOUT_BALLOT: Final = 1 << _COUNTER_BITS - 1
 _COUNTER_MAX: Final = _WITHOUT_BALLOT - 1
 
-# Promises in one INHERIT message. Each takes 44 bytes, so a message is about a megabyte at most.
+# Paxos promises in one message (INHERIT) to a node that is catching up. Each takes 44 bytes, so a message is about a
+# megabyte at most.
 PROMISES_PER_MESSAGE_MAX: Final = 24_576
 
-# Messages in the response to a TELL: one MARK for each system, and one INHERIT for each part of the promises.
+# Messages in the response to a catch-up request (TELL): one MARK for each system, and one INHERIT for each part of the
+# promises.
 _RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
 
 # Limit on the (entry, ballot) pairs in one ACCEPT. Each actor that wrote during a flush adds one pair, and the runtime
@@ -83,12 +85,12 @@ def has_no_ballot(number: int) -> bool:
 
 
 def plain_request_number(counter: int) -> int:
-    """Returns a request number without a configuration id, for a request that is valid under any voter list."""
+    """Returns a request number without a voter list's hash, for a request that is valid under any voter list."""
     return counter & _HAS_CONFIGURATION_ID - 1
 
 
 def configuration_id_of(number: int) -> int | None:
-    """Returns the configuration id in a request number, or None if it has none."""
+    """Returns the hash of the voter list that a request number embeds, or None if it has none."""
     return (number & _HAS_CONFIGURATION_ID - 1) >> _COUNTER_BITS if number & _HAS_CONFIGURATION_ID else None
 
 
@@ -114,7 +116,7 @@ class Confirm(NamedTuple):
 
 
 class Lacks(NamedTuple):
-    """Reports that a voter lacks events that it was asked to confirm. `applied` is the voter's applied set."""
+    """Reports that a voter lacks events that it was asked to confirm. `applied` is the events that it has."""
 
     shard: int
     number: int
@@ -135,7 +137,11 @@ class Read(NamedTuple):
 
 
 class Has(NamedTuple):
-    """Ends a voter's response to a read: its applied set, and the entry's events that the requester lacked."""
+    """Ends a voter's response to a quorum read.
+
+    `applied` is all events that the voter has applied in the shard, and `events` is the entry's events that the
+    requester lacked.
+    """
 
     shard: int
     number: int
@@ -144,7 +150,7 @@ class Has(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A node's applied sets for one system, by shard. The receiver has caught up once it has applied these events."""
+    """The events that a node has applied in one system, by shard. The receiver has caught up once it has them too."""
 
     number: int
     applied: tuple[tuple[int, CausalContext], ...]
@@ -165,7 +171,7 @@ class VoterStatus(enum.IntEnum):
 
 
 class Told(NamedTuple):
-    """Ends the response to a TELL. `marks` is the number of MARK and INHERIT messages that were sent before it."""
+    """Ends the response to a catch-up request (TELL). `marks` counts its earlier messages, to detect a loss."""
 
     number: int
     marks: int
@@ -175,7 +181,8 @@ class Told(NamedTuple):
 class Refused(NamedTuple):
     """Reports the higher ballot that a voter has promised.
 
-    In response to a range read it is no refusal, and the ballot's counter carries the voter's wall clock instead.
+    In response to a read of a key prefix it is no refusal, and the ballot's counter carries the voter's wall clock
+    instead.
     """
 
     number: int
@@ -183,9 +190,9 @@ class Refused(NamedTuple):
 
 
 class Accepted(NamedTuple):
-    """Confirms the events of an ACCEPT.
+    """A voter's response to writes under ballots (ACCEPT): it has their events on disk.
 
-    `refused` lists the indexes of the claims for which the voter has promised a higher ballot.
+    `refused` lists the indexes of the request's (entry, ballot) pairs for which the voter has promised a higher ballot.
     """
 
     number: int
@@ -193,7 +200,7 @@ class Accepted(NamedTuple):
 
 
 class PromiseTransfer(NamedTuple):
-    """One part of a voter's promises, by key hash, for a node that is catching up. Parts are numbered from 0."""
+    """One part of a voter's Paxos promises, by key hash, for a node that is catching up. Parts are numbered from 0."""
 
     number: int
     part: int
@@ -249,7 +256,7 @@ INHERIT: Final = Fields(PromiseTransfer, NUMBER, integer(PROMISES_MAX), many(PRO
 
 
 def write_accept(writer: Writer, confirm: Confirm) -> None:
-    """Writes the body of an ACCEPT: the claims, followed by the body of a CONFIRM."""
+    """Writes an ACCEPT message: the (entry, ballot) pairs of the writes, followed by the body of a CONFIRM."""
     _CLAIMS.write(writer, confirm.claims)
     CONFIRM.write(writer, confirm)
 
@@ -276,7 +283,7 @@ def _read_prepare(reader: Reader) -> Read:
 
 
 def write_told(writer: Writer, told: Told) -> None:
-    """Writes the body of a TOLD. The voter status is packed into the message count, so older nodes can parse it."""
+    """Writes the last message of a catch-up response. The status is packed into the count, so older nodes parse it."""
     writer.integer(told.number)
     writer.integer(told.marks + told.status * (_RESPONSE_MESSAGES_MAX + 1))
 

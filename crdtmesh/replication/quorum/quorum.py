@@ -34,8 +34,8 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# Bits of the random number at which request numbers start in each run, so that late responses to an earlier run are
-# ignored. The upper half of the range stays free for counting up.
+# Bits of the random number at which request numbers start in each process, so that late responses to requests from
+# before a restart are ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS = 58
 
 # Recovery, voter handoff and lease count their request numbers up from one random number. The handoff and the lease
@@ -51,9 +51,9 @@ class Quorum:
         registrations: the mesh's voter list, with the disk that registered each name.
         coordinator: sends requests to voters and counts their responses.
         recovery: decides whether this node counts toward quorum.
-        lease: says whether this node may start durable work.
+        lease: says whether this node is current enough to start durable calls and jobs.
         bootstrap: bootstraps a mesh, and knows which mesh this node belongs to.
-        on_flush: for each flush step, the method to call before the commit group is closed.
+        on_flush: the methods that the replica calls, if they have work, before it hands its records to the disk.
     """
 
     def __init__(self, kernel: Kernel, updates: Updates, rng: random.Random) -> None:
@@ -108,7 +108,7 @@ class Quorum:
             # the voters must confirm all events of its entries.
             numbers = [number for key in keys for number in requested_entries(shard, key[1:], shard.applied)]
             events = events_of(shard, shard.applied, numbers)
-            # The index no longer says which entries the trimmed events touched, so include all of them. This rarely
+            # `shard.low` holds old events whose entries are no longer indexed, so include all of them. This rarely
             # delays the write, because normally every voter has them.
             events.update(shard.low)
         else:
@@ -164,7 +164,7 @@ class Quorum:
         )
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Fetches all events and promises of a majority; see `Replica.take_over`."""
+        """Fetches all events and Paxos promises of a majority, before a voter is removed; see `Replica.take_over`."""
         self.follow()
         self._handoff.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
@@ -223,7 +223,7 @@ class Quorum:
         self.coordinator.on_has(source, self._shard_of(has, system), has)
 
     def on_mark(self, source: str, mark: quorum_wire.Mark, system: System, _: wire.Frame) -> None:
-        """Handles MARK: a peer's applied sets for one system."""
+        """Handles MARK, part of a catch-up response: the events that a peer has applied in one system."""
         self._kernel.systems.keep(system)
         self.recovery.on_mark(source, system, mark)
         self._handoff.on_mark(source, system, mark)
@@ -254,7 +254,7 @@ class Quorum:
     # --- driving the core
 
     def renew_lease(self) -> None:
-        """Evaluates the lease under the present voter list."""
+        """Rechecks, under the current voter list, whether this node may start durable calls and jobs."""
         self.follow()
         self.lease.evaluate()
 

@@ -11,8 +11,9 @@ so it must neither confirm nor be counted until it has caught up. With N voters,
    majority of an older list, without the new registration, includes one of these voters, and they no longer respond to
    requests under an older list.
 
-To fetch a peer's events, the node asks for the peer's applied set of every shard (TELL), and waits until anti-entropy
-has delivered these *catch-up targets*. `tests/property/voter_list_model.py` shows what fails without each rule.
+To fetch a peer's events, the node asks which events the peer has applied in each shard (TELL), and waits until
+anti-entropy has delivered these *catch-up targets*. `tests/property/voter_list_model.py` shows what fails without each
+rule.
 
 Sometimes *no* voter counts toward quorum, for example after all nodes were restored from backups. A node then needs the
 events of all other voters, because no better source exists. A node that has fetched them is called *complete*
@@ -48,8 +49,9 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# How many times one run of this node may replace another disk's registration. Once is normally enough. The limit stops
-# two running nodes that were given the same name by mistake from replacing each other's registration forever.
+# How many times one process may put its name on the voter list in place of another disk that registered the same name.
+# Once is normally enough. The limit stops two running nodes that were given the same name by mistake from replacing
+# each other's registration forever.
 REGISTRATIONS_MAX: Final = 64
 
 # Flipped in the request number of `UnknownVoters`, so that it differs from the numbers of `Recovery`. Both derive from
@@ -67,9 +69,9 @@ class Recovery:
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
-        handoff_id: configuration id of the voter list under which this node completed a voter handoff; 0 if none. After
-            the handoff it has the state of a majority. It therefore answers catch-up requests under that list as a
-            caught-up voter, even if it is not on the list.
+        handoff_id: hash of the voter list under which this node fetched the state of a majority in order to remove a
+            voter; 0 if none. It then answers catch-up requests under that list as a caught-up voter, even if it is not
+            on the list.
     """
 
     def __init__(
@@ -110,15 +112,15 @@ class Recovery:
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
         self._has_met_complete_peer = False
-        # If this node caught up by fetching the events of all voters, because none counted toward quorum: the
-        # configuration id of the voter list at that time. Otherwise 0.
+        # If this node caught up by fetching the events of all voters, because none counted toward quorum: the hash of
+        # the voter list at that time. Otherwise 0.
         self._complete_under_id = 0
         # The catch-up requests (TELL) that this node has deferred, by peer. A request waits until both nodes have the
         # same voter list and this node is able to respond.
         self._waiting: dict[str, int] = {}
 
     def loaded(self, row: PeersRow) -> None:
-        """Restores the recovery state that an earlier run stored on this disk."""
+        """Restores from disk whether this node had caught up before its restart, and which peers it had met."""
         # The row must name this node. A disk that was copied from another node may lack writes that this node
         # confirmed.
         self._has_history = row.reconciled_node == self._kernel.node
@@ -192,7 +194,7 @@ class Recovery:
         self._ask_all()
 
     def reset(self) -> None:
-        """Resets recovery to the state of a new node, after this node has dissolved its mesh to join another."""
+        """Makes this node catch up like a new node, after this node has dissolved its mesh to join another."""
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
         self._times_registered = self.handoff_id = self._complete_under_id = 0
         self.unlisted = frozenset()
@@ -270,7 +272,7 @@ class Recovery:
         self._kernel.due.update((FlushStep.RECOVERY, FlushStep.COORDINATOR, FlushStep.LEASE))
 
     def follow(self) -> None:
-        """Updates the recovery state if the voter list has changed. Complexity: O(1) if it has not."""
+        """Rechecks whether this node must catch up if the voter list has changed. Complexity: O(1) if it has not."""
         was_listed = self._registrations.is_listed
         if not self._registrations.refresh():
             return
@@ -308,7 +310,7 @@ class Recovery:
     # --- requesting catch-up targets
 
     def _ask_all(self) -> None:
-        """Sends all peers a new request, and discards earlier responses because they do not cover newer events."""
+        """Asks all peers again which events they have, and discards earlier responses, which miss newer events."""
         self._counter += 1
         needs_same_list = self._is_catching_up
         self._number = (
@@ -347,7 +349,7 @@ class Recovery:
             self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
-        """Handles a lost link: drops the peer's deferred request, and its response if that is incomplete."""
+        """Handles a lost link: drops the peer's deferred catch-up request, and its response if that is incomplete."""
         self._waiting.pop(peer, None)
         if peer in self._targets and not self._targets[peer].is_complete:
             del self._targets[peer]
@@ -360,14 +362,14 @@ class Recovery:
             targets.by_system[system.name] = [(system.shard(shard), applied) for shard, applied in mark.applied]
 
     def on_inherit(self, peer: str, inherit: quorum_wire.PromiseTransfer) -> None:
-        """Adopts the promises of another voter."""
+        """Adopts the Paxos promises that another voter sent in response to this node's catch-up request."""
         targets = self._targets.get(peer)
         if targets is not None and inherit.number == self._number:
             self._promises.inherit(inherit.promises)
             targets.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """Handles the end of a peer's response. If a message was lost, `ask_again` repeats the request."""
+        """Handles the end of a peer's catch-up response. If a message was lost, `ask_again` repeats the request."""
         self._unknown_voters.on_told(peer, told)
         targets = self._targets.get(peer)
         if targets is None or told.number != self._number:
@@ -436,7 +438,7 @@ class Recovery:
     # --- responding to peers
 
     def on_tell(self, peer: str, number: int) -> None:
-        """Handles a peer's catch-up request (TELL) by sending the applied set of each shard.
+        """Handles a peer's catch-up request (TELL) by listing the events applied here in each shard.
 
         If the request names a voter list, this node also sends its promises, and defers the response until it has the
         same list.
@@ -470,7 +472,7 @@ class Recovery:
         self._kernel.send_body(peer, wire.Kind.TOLD, body)
 
     def _send_promises(self, peer: str, number: int) -> int:
-        """Sends all promises of this node, and returns the number of messages."""
+        """Sends all Paxos promises of this node to a peer that is catching up, and returns the number of messages."""
         promises, most = self._promises.all(), quorum_wire.PROMISES_PER_MESSAGE_MAX
         parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]
         for part, some in enumerate(parts):
@@ -479,7 +481,7 @@ class Recovery:
         return len(parts)
 
     def _send_marks(self, peer: str, number: int) -> int:
-        """Sends one MARK for each system that has events, and returns the number of messages."""
+        """Lists the events applied here for a peer, in one message per non-empty system. Returns the message count."""
         systems = self._kernel.systems
         marks = 0
         for name in systems.names:

@@ -25,8 +25,8 @@ class RequestSender:
         which entries the voter refuses.
         """
         batch.asked[peer] = None
-        # An urgent request makes the voter report missing events, which are then sent to it directly. With a push tree,
-        # every request is urgent, because waiting for the forwarded push would be slow.
+        # An urgent request makes the voter report missing events, which are then sent to it directly. If pushes are
+        # forwarded along a tree, every request is urgent, because waiting for the forwarded push would be slow.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)
@@ -55,7 +55,7 @@ class RequestSender:
         self._kernel.send_body(peer, kind, body, key.system)
 
     def send_entries(self, peer: str, shard: Shard, theirs: CausalContext, numbers: list[int]) -> None:
-        """Sends a voter the entries with these numbers, as a repair against its applied set `theirs`."""
+        """Sends a voter what it lacks of the entries with these numbers. `theirs` is the events that it has applied."""
         clock = self._kernel.systems.clock.time
         for message in entry_messages(shard, theirs, numbers, options=self._kernel.options, clock=clock)[0]:
             self._kernel.send(peer, message)

@@ -44,8 +44,8 @@ class Batch:
         asked: peers that were sent the request over their current link.
         is_own_done: whether this node has the events on disk.
         widen_ns: when the request goes to all voters; None once that has happened.
-        again_ns: when a widened request is next repeated to the voters that have not responded.
-        claims: the distinct claims of the waiting calls.
+        again_ns: after `widen_ns`, when the request is next repeated to the voters that have not responded.
+        claims: the distinct (entry, ballot) pairs under which the waiting calls wrote.
         refused: for each claim, the voters that have promised a higher ballot. This node may be among them.
         patient_until_ns: the end of the wait for unreachable voters, whose responses could break a tie between
             confirming and refusing voters.
@@ -132,10 +132,10 @@ class QuorumRead:
         shard: the shard number.
         level: determines how many voters must respond.
         deadline_ns: when the read times out.
-        shows_value: whether the result includes the value. False for a write that changed nothing and for a range read,
-            which only need the state to be present on this node.
-        responses: the applied set of each peer that has responded. This node has applied that peer's events for the
-            entry.
+        shows_value: whether the result includes the value. False for a write that changed nothing and for a prefix
+            read, which only need the state to be present on this node.
+        responses: for each peer that has responded, the events that it has applied. This node has applied that peer's
+            events for the entry.
         asked: peers that were sent the request over their current link.
         is_wide: whether the request goes to all voters instead of only as many as the level needs.
         again_ns: when the request is next sent to all voters that have not responded.

@@ -1,11 +1,11 @@
 """Session tokens: read-your-writes and monotonic reads for a client that moves between nodes.
 
-A token holds the applied set of one shard at the time of a reply. It is valid at every node, and across restarts. A
-read that presents a token waits until the node has applied these events, so it returns at least the state of that
-earlier reply. Driven by `Replica`.
+A token holds the set of events that one shard had applied at the time of a reply. It is valid at every node, and across
+restarts. A read that presents a token waits until the node has applied these events, so it returns at least the state
+of that earlier reply. Driven by `Replica`.
 
 A client receives a token as the text SHARD-DISK.TOKEN. It keeps the latest token for each SHARD-DISK prefix, and
-presents all of them. The applied set of one disk only grows, so a later token from that disk includes the earlier
+presents all of them. The set of events on one disk only grows, so a later token from that disk includes the earlier
 tokens. A token from one disk need not include a token from another disk:
 
     update x at node a:  3-a.{x}
@@ -36,7 +36,7 @@ _ID_BYTES = 6
 
 
 def token_of(text: str) -> bytes:
-    """Decodes the token in the text that a client presents.
+    """Decodes a session token from the text that a client presents, SHARD-DISK.BASE64.
 
     Raises:
         TokenInvalid: the part after the full stop is not valid base64.
@@ -60,7 +60,7 @@ class Tokens:
     """Creates session tokens, and delays reads until the events of their tokens are applied.
 
     Attributes:
-        disk_id: identifies this node's disk. If it is empty, the replica id of this run is used instead.
+        disk_id: identifies this node's disk. If it is empty, the replica id of this process is used instead.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -73,7 +73,7 @@ class Tokens:
         self._made: dict[tuple[str, int], tuple[int, bytes]] = {}
 
     def make(self, system: str, number: int) -> bytes:
-        """Returns a token for a shard's current state. Complexity: O(replica ids); O(1) if it is unchanged."""
+        """Returns a session token for a shard's current state. Complexity: O(replica ids); O(1) if unchanged."""
         shard = self._systems.find(system, number)
         if shard is None:
             return self._written(system, number, CausalContext(ReplicaTable()))
@@ -83,7 +83,7 @@ class Tokens:
         return made[1]
 
     def make_own(self, system: str, number: int) -> bytes:
-        """Returns a token for only the events that this process created, which is small enough for an error message."""
+        """Returns a session token for only the events that this process created, small enough for an error message."""
         shard = self._systems.find(system, number)
         replica = None if shard is None else shard.table.find(self._systems.clock.replica_id)
         if shard is None or replica is None:
@@ -92,7 +92,7 @@ class Tokens:
         return self._written(system, number, own)
 
     def text(self, number: int, token: bytes) -> str:
-        """Returns a shard's token in the text format that clients receive."""
+        """Returns a shard's session token in the text format that clients receive."""
         disk_id = self.disk_id or self._systems.clock.replica_id[:_ID_BYTES].hex()
         return f"{number}-{disk_id}.{base64.urlsafe_b64encode(token).decode()}"
 
@@ -121,7 +121,7 @@ class Tokens:
         self._kernel.due.add(FlushStep.TOKENS)
 
     def flush(self) -> None:
-        """Releases the waiting reads whose events have all been applied."""
+        """Releases the waiting reads whose session tokens name only events that have now been applied."""
         for number, waiting in list(self._waiting.items()):
             if self._is_reached(waiting):
                 del self._waiting[number]
@@ -131,7 +131,7 @@ class Tokens:
             self._kernel.due.add(FlushStep.TOKENS)
 
     def expire(self, number: int) -> None:
-        """Times out a waiting read."""
+        """Times out a read that waits for the events of its session token."""
         self._kernel.answer(LevelTimeout(self._waiting.pop(number).ticket, 0, 1))
 
     def _read(self, token: bytes, ticket: Hashable) -> _Waiting:

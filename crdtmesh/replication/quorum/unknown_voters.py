@@ -25,7 +25,7 @@ from crdtmesh.replication.task_kinds import FlushStep
 
 
 class UnknownVoters:
-    """Records which events of the voter list each peer had.
+    """Detects peers that may already vote in a mesh, by asking which updates of the voter list they have.
 
     Args:
         registrations: this node's view of the voter list.
@@ -50,7 +50,7 @@ class UnknownVoters:
         self._kernel.send_body(peer, wire.Kind.TELL, body)
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
-        """Records a peer's applied sets for one system. Only the shard that holds the voter list is kept."""
+        """Records which events a peer has applied in one system. Only the shard that holds the voter list is kept."""
         if mark.number == self._number and peer in self._asked:
             is_list = system.name == MESH_SYSTEM
             self._asked[peer].by_system[system.name] = [
@@ -73,12 +73,12 @@ class UnknownVoters:
     def voters(self) -> frozenset[str]:
         """Returns the peers whose voter lists have other voters that are unknown here.
 
-        Complexity: O(replica ids that they know).
+        Complexity: O(replica ids in the peers' responses).
         """
         return frozenset(peer for peer, targets in self._responses.items() if self._is_voter(peer, targets))
 
     def was_new(self, peer: str) -> bool:
-        """Returns whether a peer has responded, and its voter list had no registration that is unknown here.
+        """Returns whether a peer has responded, and only voters that are listed here had written to its voter list.
 
         Complexity: O(replica ids that the peer knew).
         """

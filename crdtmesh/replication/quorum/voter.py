@@ -2,10 +2,10 @@
 
 A response waits until pending writes are committed, so it means that the state is applied *and on disk*. A request is
 queued if its events have not arrived, if this node does not count toward quorum yet, or if the requester has a
-different voter list. Queued requests are checked again when the applied set grows or the voter list changes.
+different voter list. Queued requests are checked again when more events are applied or the voter list changes.
 
-Nodes of commit a01a7e5 send no configuration id. They get a response only while they are on this node's voter list.
-Without that rule a write could be lost:
+Nodes of commit a01a7e5 send no hash of their voter list. They get a response only while they are on this node's voter
+list. Without that rule a write could be lost:
 
     n0 to n2 vote. n2 is removed, then n1. n2 has not learned of this and writes. n1 confirms: two of three.
     n0 is now a majority by itself, and lacks the write.
@@ -198,7 +198,7 @@ class Voter:
         return False
 
     def _accept(self, peer: str, shard: Shard, confirm: quorum_wire.Confirm) -> None:
-        """Sends ACCEPTED, listing the claims for which this voter has promised a higher ballot."""
+        """Sends ACCEPTED, listing the written entries for which this voter has promised a higher ballot."""
         refused = tuple(
             index
             for index, claim in enumerate(confirm.claims)
@@ -208,10 +208,11 @@ class Voter:
         self._kernel.send_body(peer, wire.Kind.ACCEPTED, body)
 
     def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
-        """Sends the entry's events that the requester lacks, followed by this node's applied set (HAS).
+        """Sends the entry's events that the requester lacks, followed by the set of events applied here (HAS).
 
-        If the requester lacks events that were trimmed from the index, it gets no response, because it is unknown which
-        entries these events touched. The requester's next round of anti-entropy transfers the whole shard.
+        If the requester lacks events that were trimmed from the dot-to-entry index, it gets no response, because it is
+        unknown which entries these events touched. The requester's next round of anti-entropy transfers the whole
+        shard.
         """
         if not shard.reaches(read.applied):
             return

@@ -4,9 +4,9 @@ The majorities of two lists that differ by one node intersect. If the lists diff
 
     n1 and n2, of three voters, confirm a write. n1 leaves, then n2. n0 is a majority by itself, and lacks the write.
 
-The node that performs a removal therefore first fetches all events and promises of a majority (`take_over`). Each voter
-then fetches them from that node before it confirms the removal (`has_all_of`). Both steps request catch-up targets
-(TELL) under the current voter list, as `recovery` does.
+The node that performs a removal therefore first fetches all events and Paxos promises of a majority (`take_over`). Each
+voter then fetches them from that node before it confirms the removal (`has_all_of`). Both steps ask peers which events
+they have (TELL) under the current voter list, as `recovery` does.
 """
 
 from collections.abc import Hashable, Iterator
@@ -85,7 +85,7 @@ class VoterHandoff:
     # --- commands
 
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Fetches all events and promises of a majority of the voters; see `Replica.take_over`."""
+        """Fetches all events and Paxos promises of a majority, before a voter is removed; see `Replica.take_over`."""
         self.follow()
         if self._own is not None:  # preempt the earlier handoff; its caller retries
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
@@ -95,7 +95,7 @@ class VoterHandoff:
         self._complete_ready()
 
     def has_all_of(self, peer: str, request: int) -> bool:
-        """Returns whether this node has caught up with a peer that requests a removal.
+        """Returns whether this node has caught up with a peer that asks it to confirm the removal of a voter.
 
         The first call for a request starts the catch-up.
         """
@@ -119,7 +119,7 @@ class VoterHandoff:
             targets.parts.add(inherit.part)
 
     def on_told(self, peer: str, told: quorum_wire.Told) -> None:
-        """Handles the end of a peer's response. It is ignored if the peer does not count toward quorum yet."""
+        """Handles the end of a peer's catch-up response. It is ignored if the peer does not count toward quorum yet."""
         for targets in self._asked(peer, told.number):
             if told.marks and told.status is not quorum_wire.VoterStatus.UNCOUNTED:
                 targets.end(told.marks)
@@ -137,11 +137,11 @@ class VoterHandoff:
             self._ask(peer, self._own)
 
     def peer_down(self, peer: str) -> None:
-        """Drops the handoff for a peer's removal request. The peer repeats the request over its next link."""
+        """Stops catching up with a peer that asked to remove a voter. The peer asks again over its next link."""
         self._pulls.pop(peer, None)
 
     def ask_again(self) -> None:
-        """Repeats the requests whose responses are incomplete."""
+        """Repeats the catch-up requests whose responses are incomplete."""
         if self._own is not None:
             self._ask_all()
         for peer, pull in self._pulls.items():
@@ -149,7 +149,7 @@ class VoterHandoff:
                 self._ask(peer, pull)
 
     def follow(self) -> None:
-        """Aborts all handoffs if the voter list has changed. Complexity: O(1) if it has not."""
+        """Aborts the catch-ups that precede voter removals if the voter list has changed. Complexity: O(1) if not."""
         if self._configuration_id == self._registrations.configuration_id:
             return
         self._configuration_id = self._registrations.configuration_id
@@ -159,7 +159,7 @@ class VoterHandoff:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
 
     def flush(self) -> bool:
-        """Checks which peers' events have all arrived. Returns True if a peer's removal request can be confirmed.
+        """Checks which peers' events have all arrived. Returns True if a voter's removal can now be confirmed.
 
         Complexity: O(open requests).
         """
@@ -172,7 +172,7 @@ class VoterHandoff:
         return has_news
 
     def on_due(self, number: int) -> None:
-        """Times out this node's handoff if it has this request number."""
+        """Times out the catch-up that precedes this node's removal of a voter, if it has this request number."""
         if self._own is not None and self._own.number == number:
             self._end(LevelTimeout(self._own.ticket, self._acks(self._own), self._needed()))
 

@@ -12,7 +12,7 @@ _Versions = tuple[int, int]
 
 
 class VoterLists:
-    """The voters of each system: the union of its own list and the list of the system `_mesh`.
+    """The voters of each actor system: the union of its own list and the mesh-wide list (internal system `_mesh`).
 
     A voter of `_mesh` votes in every system, even before it has added itself to a new system's list. The first update
     of a new system therefore needs as many voters as updates of existing systems.

@@ -27,7 +27,7 @@ from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.updates import Updates
 
-# Size of a configuration id. Two different lists collide with probability 2**-32.
+# Size of a configuration id, the hash of a voter list. Two different lists collide with probability 2**-32.
 CONFIGURATION_ID_BYTES: Final = 4
 
 LIST_KEY: Final = voters_key(MESH_SYSTEM)
@@ -40,10 +40,11 @@ class VoterList(NamedTuple):
     """A snapshot of the mesh's voter list, as `status` reports it.
 
     Attributes:
-        configuration_id: the configuration id. It is equal on nodes that have the same list, and 0 for an empty list.
+        configuration_id: a hash of the list. It is equal on nodes that have the same list, and 0 for an empty list.
         voters: the names, sorted.
         majority: how many voters form a majority.
-        registrations: a hash of each voter's registration. It changes if another disk registers under the name.
+        registrations: for each voter, a hash of the dot that added its name to the list. It changes if another disk
+            registers under the name.
         lost: voters that lost their disks. Empty until it is certain that no majority can form without these disks.
         awaited: peers that may be voters on another list. This node is new, and waits for them before it counts toward
             quorum.
@@ -61,7 +62,7 @@ class VoterRegistrations:
     """This node's view of the mesh's voter list, as of the last `refresh`.
 
     Attributes:
-        configuration_id: the configuration id; 0 for an empty list.
+        configuration_id: a hash of the list; 0 for an empty list.
         length: the number of names.
         is_listed: whether this node's name is on the list.
         is_foreign: whether another disk has registered this node's name. This disk may also have registered it.
@@ -91,13 +92,13 @@ class VoterRegistrations:
         self.is_foreign = False
 
     def loaded(self, *, is_own: bool) -> None:
-        """Reads the stored list. `is_own` says whether this disk made the registration under this node's name."""
+        """Reads the stored voter list. `is_own` says whether this node's name was added from this disk."""
         if is_own:
             self._own = self._registrations().get(self._element, frozenset())
         self.refresh()
 
     def refresh(self) -> bool:
-        """Rereads the list and returns whether it has changed. Complexity: O(1) if it has not, else O(length)."""
+        """Rereads the voter list and returns whether it has changed. Complexity: O(1) if it has not, else O(length)."""
         shard = self._systems.find(MESH_SYSTEM, self._shard)
         entry = None if shard is None else shard.entries.find(LIST_KEY[1:])
         version = 0 if entry is None else entry.version
@@ -116,11 +117,11 @@ class VoterRegistrations:
         return self.configuration_id != before
 
     def by_name(self) -> dict[str, bytes]:
-        """Returns a hash of each voter's registration. Complexity: O(length)."""
+        """Returns, for each voter, a hash of the dots that added its name to the list. Complexity: O(length)."""
         return {str(values.decode(name)): _hash({name: dots}) for name, dots in self._registrations().items()}
 
     def has(self, name: str) -> bool:
-        """Whether a node is on the list. Complexity: O(length)."""
+        """Whether a node is on the voter list. Complexity: O(length)."""
         return values.encode(name) in self._registrations()
 
     def replica_ids(self, name: str | None = None) -> set[bytes]:
@@ -142,7 +143,7 @@ class VoterRegistrations:
 
 
 def register(updates: Updates, node: str, *, wall_ms: int) -> None:
-    """Registers this disk under the node's name, replacing the known registrations of earlier disks."""
+    """Adds the node's name to the voter list with a new dot, which replaces the known dots of its earlier disks."""
     # if the disk refuses writes, this node stays unregistered and out of quorums
     with contextlib.suppress(ReplicationError):
         updates.apply(Update(LIST_KEY, [Operation("add", (node,))]), ticket=None, wall_ms=wall_ms)

@@ -18,8 +18,8 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
         numbers = requested_entries(shard, read.key[1:], missing)
         if read.key.type_name and not numbers:
             continue
-        # If a peer lacks events that were trimmed from the index, it is unknown whether they touched this entry. The
-        # peer must then confirm all events that it lacks in the shard.
+        # If a peer lacks old events whose entries are no longer indexed, it is unknown whether they touched this entry.
+        # The peer must then confirm all events that it lacks in the shard.
         events = events_of(shard, missing, numbers) if shard.reaches(theirs) else missing
         if events:
             stale[peer] = events, numbers
@@ -27,6 +27,6 @@ def stale_peers(read: QuorumRead, shard: Shard) -> dict[str, tuple[CausalContext
 
 
 def applied_at(read: QuorumRead, peer: str, shard: Shard) -> CausalContext:
-    """Returns the applied set that a peer reported, or an empty set if it responded before this node had the shard."""
+    """Returns the events that a peer reported as applied; none if it responded before this node had the shard."""
     theirs = read.responses[peer]
     return theirs if theirs.table is shard.table else CausalContext(shard.table)

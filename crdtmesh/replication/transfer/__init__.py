@@ -1,7 +1,8 @@
-"""Shard transfer (full state transfer) for peers that lack trimmed events, and the audit of shards.
+"""Shard transfer (full state transfer) for peers too far behind for anti-entropy, and the audit of shards.
 
-Anti-entropy needs the dot index, so it cannot repair a peer whose missing events were trimmed. Such a peer gets the
-shard's state instead. Bucket hashes, which act as a one-level Merkle tree, limit the transfer to what differs:
+Anti-entropy needs the index from dots to entries, so it cannot repair a peer whose missing events were trimmed from it.
+Such a peer gets the shard's state instead. Bucket hashes, which act as a one-level Merkle tree, limit the transfer to
+what differs:
 
     sender                                          receiver
     OFFER  contexts and bucket hashes         ──►

@@ -1,8 +1,9 @@
-"""Audit: compares the entries of replicas that have the same applied set, one shard per minute.
+"""Audit: compares the entries of replicas that have applied the same events, one shard per minute.
 
-Equal applied sets do not prove equal data: a bug, a flipped bit or two different events with the same dot can make the
-entries differ. Bucket hashes reveal such a difference. A mismatch should never happen. If it does, it is counted and
-reported, and each side recovers the parts that it has lost (`lost_parts`):
+Equal sets of applied events (*applied sets*) do not prove equal data: a bug, a flipped bit or two different events with
+the same dot can make the entries differ. Hashes of groups of entries (*buckets*) reveal such a difference. A mismatch
+should never happen. If it does, it is counted and reported, and each side recovers the parts that it has lost
+(`lost_parts`):
 
     A                                                   B
     AUDIT  hashes of applied set and of buckets  ──►
@@ -31,16 +32,16 @@ from crdtmesh.replication.transfer import messages
 from crdtmesh.replication.transfer.sender import HASHED_PER_STEP
 
 Digest = Callable[[Shard], bytes]
-"""A function that returns the hash of a shard's applied set."""
+"""A function that returns the hash of the set of events that a shard has applied."""
 
 
 class Difference(NamedTuple):
-    """A shard whose entries differ from a peer's, although both replicas have the same applied set.
+    """A shard whose entries differ from a peer's, although both replicas have applied the same events.
 
     Attributes:
         peer, shard: what was compared.
         answer: the body of the AUDIT that reports the mismatch to the peer. Empty if the peer reported it, in which
-            case this node must offer the shard.
+            case this node must start a transfer of the shard.
     """
 
     peer: str
@@ -49,11 +50,11 @@ class Difference(NamedTuple):
 
 
 class Auditor:
-    """Chooses peers and shards to audit, and responds to the audits of peers.
+    """Detects corrupt data by comparing hashes of a shard's entries with a peer that has applied the same events.
 
     Attributes:
         next_ns: when the next audit is due.
-        count: number of comparisons between shards with equal applied sets, since the start.
+        count: number of comparisons that this node has made since its start.
         mismatches: number of these comparisons in which the entries differed. Should always be 0.
         restored: number of entries whose lost parts were restored from a peer.
     """
@@ -73,7 +74,7 @@ class Auditor:
 
     @property
     def is_preparing(self) -> bool:
-        """Whether bucket hashes are being computed, so that the next step should run soon."""
+        """Whether an audit is still hashing entries. Hashing runs in short steps, so the next step should run soon."""
         return self._mine is not None or bool(self._asked)
 
     def forget(self, peer: str) -> None:
@@ -81,7 +82,7 @@ class Auditor:
         self._unequal = {name: shard for name, shard in self._unequal.items() if name[0] != peer}
 
     def on_audit(self, peer: str, shard: Shard, audit: messages.Audit) -> None:
-        """Queues a peer's AUDIT for `found` to process.
+        """Queues a peer's request to compare a shard's entries (AUDIT), for `found` to process.
 
         The message either carries the peer's hashes, or reports that this node's hashes did not match.
         """
@@ -89,7 +90,7 @@ class Auditor:
             self._asked.append((peer, shard, audit))
 
     def tick(self, peers: Sequence[str], shards: Iterable[Shard], *, now_ns: int) -> list[tuple[str, Shard, bytes]]:
-        """Starts an audit if one is due. Returns its peer, shard and AUDIT body once the bucket hashes are ready."""
+        """Starts comparing a shard with a peer if that is due. Once it is hashed, returns peer, shard and message."""
         if now_ns >= self.next_ns:
             self.next_ns = now_ns + self._options.audit_interval_ns
             self._mine = self._choice(peers, list(shards))
@@ -102,7 +103,7 @@ class Auditor:
         return [(peer, shard, self._body(shard, buckets_digest(shard)))]
 
     def _choice(self, peers: Sequence[str], shards: Sequence[Shard]) -> tuple[str, Shard] | None:
-        """Chooses the next peer and shard at random. With probability 1/2 it rechecks an earlier mismatch, if any."""
+        """Chooses a random peer and shard to compare. With probability 1/2 it rechecks an earlier mismatch, if any."""
         if not peers or not shards:
             return None
         if self._unequal and self._rng.getrandbits(1):
@@ -114,7 +115,7 @@ class Auditor:
         return body_of(ReplicaTable(), messages.AUDIT.write, messages.Audit(shard.number, self._digest(shard), sums))
 
     def found(self) -> list[Difference]:
-        """Processes the queued audits of peers, and returns the shards that differ."""
+        """Compares the hashes that peers have sent with the local hashes, and returns the shards that differ."""
         found: list[Difference] = []
         while self._asked:
             peer, shard, audit = self._asked[0]
@@ -128,8 +129,8 @@ class Auditor:
                 if audit.sums != buckets_digest(shard):
                     self.mismatches += 1
                     found.append(Difference(peer, shard, self._body(shard, b"")))
-            # If the applied sets no longer match, an event arrived in the meantime. The audit is then dropped, because
-            # a difference would prove nothing.
+            # If the hashes of the applied events no longer match, an event arrived in the meantime. The comparison is
+            # then dropped, because a difference would prove nothing.
             self._asked.popleft()
         for peer, shard, _ in found:
             if len(self._unequal) < PEERS_MAX:
@@ -156,5 +157,5 @@ class Auditor:
 
 
 def buckets_digest(shard: Shard) -> bytes:
-    """Returns one hash over all bucket hashes of a shard, which must be up to date."""
+    """Returns one hash of a shard's content, from its hashes of groups of entries (buckets), which must be current."""
     return hashlib.blake2b(pack_bucket_hashes(shard.fingerprints.sums), digest_size=DIGEST_BYTES).digest()

@@ -1,4 +1,4 @@
-"""Encodes the chunks of a shard transfer. A chunk is drafted from stores and rows, and encoded in a second step."""
+"""Encodes the chunks of a shard transfer. Encoding is a separate step, so that it can run in a thread."""
 
 from typing import Any, NamedTuple
 
@@ -10,7 +10,7 @@ from crdtmesh.replication.transfer import messages
 
 
 class Unwritten(NamedTuple):
-    """An entry that must still be encoded as a row."""
+    """An entry that must still be encoded in its disk format (a row)."""
 
     name: EntryName
     data_type: AnyType
@@ -18,12 +18,13 @@ class Unwritten(NamedTuple):
 
 
 class Chunk(NamedTuple):
-    """The draft of a STAGE message.
+    """One chunk of a shard transfer (a STAGE message) before it is encoded.
 
     Attributes:
-        numbers: the numbers of all entries in the chunk.
-        stage: the message without `rows`. Its entries have a store or a packed row, and the dots that the peer lacks.
-        rows: the entries that are sent as rows; some may not be encoded yet.
+        numbers: the shard-local numbers of all entries in the chunk.
+        stage: the message without `rows`. Its entries have their state, decoded or as bytes, and the dots that the peer
+            lacks.
+        rows: the entries that are sent in their disk format; some may not be encoded yet.
         is_large: True if the chunk has a large entry. It then holds copies, and is encoded in a thread.
     """
 
@@ -34,7 +35,7 @@ class Chunk(NamedTuple):
 
 
 def encode_chunk(table: ReplicaTable, chunk: Chunk) -> bytes:
-    """Returns the body of the STAGE. Changes no shared state, so it can run in a worker thread."""
+    """Encodes a chunk of a shard transfer. Changes no shared state, so it can run in a worker thread."""
     rows = tuple([each if isinstance(each, bytes) else write_row(*each, table) for each in chunk.rows])
     entries = tuple([_with_live_dots(each, table) for each in chunk.stage.entries])
     return messages.encode_stage(table, chunk.stage._replace(entries=entries, rows=rows))

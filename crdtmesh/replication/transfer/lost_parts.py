@@ -8,9 +8,9 @@ restored where it is missing:
     both have applied events 1 and 2 of a basket      a: {milk: 1, eggs: 2}     b: {milk: 1}
     whichever of them sends its shard                 a keeps the eggs          b gets the eggs back
 
-This works only if the sender's index still has all events that the receiver lacks, which is always true in an audit. A
-receiver that lacks trimmed events cannot tell the cases apart, and treats every element that the sender lacks as
-removed.
+This works only if the sender's dot-to-entry index still has all events that the receiver lacks, which is always true in
+an audit. A receiver that lacks trimmed events cannot tell the cases apart, and treats every element that the sender
+lacks as removed.
 """
 
 from collections.abc import Iterable
@@ -39,17 +39,19 @@ class Compared(NamedTuple):
 def can_detect(shard: Shard, low: CausalContext) -> bool:
     """Returns True if a transfer can tell lost elements from removed ones.
 
-    That is so if this shard has applied all events that the sender has trimmed from its index (`low`).
+    That is so if this shard has applied all old events whose entries the sender no longer indexes (`low`).
     """
     return low.issubset(shard.applied)
 
 
 def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) -> Compared:
-    """Compares a sender's entries with the local entries. Requires `can_detect`. Complexity: O(entries).
+    """Finds the elements that either side of a shard transfer has lost rather than removed. Requires `can_detect`.
+
+    Complexity: O(size of the entries).
 
     Args:
         shard: the local shard, before the join.
-        applied: the sender's applied set.
+        applied: the events that the sender has applied.
         states: the sender's entries. Their contexts must include all their dots that are new here.
     """
     news = applied.difference(shard.applied)
@@ -76,7 +78,7 @@ def compare(shard: Shard, applied: CausalContext, states: Iterable[EntryState]) 
 
 
 def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
-    """Returns the numbers of the entries touched by events that the peer lacks; None if such events were trimmed."""
+    """Returns the numbers of the entries changed by events that the peer lacks; None if some are no longer indexed."""
     if not shard.low.issubset(applied):
         return None
     runs = shard.applied.difference(applied).intervals()
@@ -84,7 +86,7 @@ def _ahead_of(shard: Shard, applied: CausalContext) -> set[int] | None:
 
 
 def united(data_type: AnyType, ours: Any, theirs: Any, table: ReplicaTable) -> Any:
-    """Returns a new store with all elements that are live in either store. Both replicas compute the same result.
+    """Returns the union of the live elements of two CRDT states (stores). Both replicas compute the same result.
 
     Both stores may have the same dot with different contents, for example after a flipped bit or a duplicated replica
     id. The parts with shared dots are then compared by their canonical encoding, and the greater part wins.

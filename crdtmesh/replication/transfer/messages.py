@@ -25,13 +25,13 @@ from crdtmesh.replication.state.events import EntryState
 
 
 class Offer(NamedTuple):
-    """Offers a shard transfer, because the receiver lacks trimmed events or cannot be repaired in another way.
+    """Offers a shard's full state, because anti-entropy cannot repair the receiver, or an audit found a mismatch.
 
     Attributes:
-        known: the sender's known set.
+        known: all dots that the sender has seen, in events or in their causal contexts.
         unapplied: the dots of `known` that the sender has not applied.
-        low: the sender's trim point.
-        sums: the sender's bucket hashes, encoded by `fingerprints.pack_bucket_hashes`.
+        low: the sender's trim point: the old events whose entries it no longer indexes.
+        sums: the sender's hash of each bucket (group of entries), encoded by `fingerprints.pack_bucket_hashes`.
         wants_back: asks the receiver to offer its own copy of the shard after this transfer.
     """
 
@@ -45,26 +45,26 @@ class Offer(NamedTuple):
 
 
 class Want(NamedTuple):
-    """The response to an `Offer`: the buckets to send, in ascending order."""
+    """The response to an `Offer`: the buckets (groups of entries) whose hashes differ, in ascending order."""
 
     session: int
     buckets: tuple[int, ...]
 
 
 class Stage(NamedTuple):
-    """One chunk of a shard transfer. The receiver stages it until all chunks have arrived.
+    """One chunk of a shard transfer. The receiver buffers it until all chunks have arrived.
 
     Attributes:
         chunk: position in the transfer, from 0.
         clock: the sender's hybrid clock.
         entries: entry states. Their contexts are complete only together with the offer's `known`.
-        spans: the dot ranges of the multi-key events among the entries.
-        buckets: the requested buckets to which the entries belong.
+        spans: the dot ranges of the events that changed several of the entries atomically.
+        buckets: the requested hash buckets to which the entries belong.
         done: the requested buckets that this chunk completes.
-        grown: in the last chunk, the dots added to the sender's known set since the offer; otherwise None.
+        grown: in the last chunk, the dots that the sender has learned of since the offer; otherwise None.
         unapplied: in the last chunk, the sender's known dots that it has not applied; otherwise None.
-        rows: entries in their disk format (`state.rows`). All of their events are within the offer's trim point. Used
-            only for a receiver that has no events.
+        rows: entries in their disk format (`state.rows`). All of their events are in the offer's `low`. Used only for a
+            receiver that has no events.
     """
 
     shard: int
@@ -81,14 +81,14 @@ class Stage(NamedTuple):
 
 
 class Takeover(NamedTuple):
-    """The log row that commits a shard transfer. It follows the chunks in the same commit group.
+    """The log row that commits a shard transfer. It is written atomically with the chunks, after them.
 
     Attributes:
-        known: the sender's known set at the time of the last chunk.
+        known: all dots that the sender had seen at the time of the last chunk.
         unapplied: the dots of `known` that the sender had not applied.
-        low: the sender's trim point at the time of the offer.
+        low: the old events whose entries the sender no longer indexed at the time of the offer.
         late: the dots of `known` that the receiver learned from elsewhere during the transfer.
-        buckets: the buckets that were sent.
+        buckets: the hash buckets (groups of entries) that were sent.
     """
 
     shard: int
@@ -100,11 +100,11 @@ class Takeover(NamedTuple):
 
 
 class Audit(NamedTuple):
-    """Hashes of a shard, for comparison by a peer that has the same applied set.
+    """Hashes of a shard, for comparison by a peer that has applied the same events.
 
     Attributes:
-        applied: hash of the applied set.
-        sums: hash over the bucket hashes. Empty in a response, which reports a mismatch.
+        applied: hash of the set of applied events.
+        sums: hash of the entries' content. Empty in a response, which reports a mismatch.
     """
 
     shard: int
@@ -145,7 +145,7 @@ def _read_offer(reader: Reader) -> Offer:
 
 
 def read_stage(reader: Reader) -> Stage:
-    """Reads the body of a STAGE, without decoding its rows.
+    """Reads one chunk of a shard transfer (STAGE). Entries that are sent in their disk format stay encoded.
 
     Raises:
         CodecError: the body is malformed.
@@ -163,7 +163,7 @@ def read_stage(reader: Reader) -> Stage:
 
 
 def encode_stage(table: ReplicaTable, stage: Stage) -> bytes:
-    """Returns the body of a STAGE."""
+    """Encodes one chunk of a shard transfer as the body of a STAGE message."""
     writer = Writer(table)
     for number in (stage.shard, stage.session, stage.chunk, stage.clock, int(stage.grown is not None)):
         writer.integer(number)

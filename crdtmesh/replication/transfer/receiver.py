@@ -1,7 +1,7 @@
-"""Receiving side of a shard transfer: stages the chunks, and then applies all of them atomically.
+"""Receiving side of a shard transfer: buffers (stages) the chunks, and then applies all of them atomically.
 
 `sender` describes the protocol. If a transfer is interrupted, its chunks are kept. The next transfer, from any peer,
-then requests only the buckets that are still missing or whose hash has changed.
+then requests only the buckets (groups of entries) that are still missing or whose hash has changed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -25,7 +25,7 @@ ShardName = tuple[str, int]
 
 
 class _Chunk(NamedTuple):
-    """A staged chunk: the raw message, which goes into the log, and its decoded content."""
+    """A buffered chunk of a shard transfer: the raw message, which goes into the log, and its decoded content."""
 
     message: bytes
     stage: shard_wire.Stage
@@ -39,8 +39,8 @@ class Complete(NamedTuple):
         takeover: the log row that commits them.
         states: the entries of all chunks.
         rows: further entries, in their disk format.
-        spans: the dot ranges of the multi-key events among the entries.
-        wants_back: whether the sender asked for an offer in return.
+        spans: the dot ranges of the events that changed several of the entries atomically.
+        wants_back: whether the sender asked for this node's copy of the shard in return.
         began_ns: when the shard was offered.
     """
 
@@ -58,7 +58,7 @@ class Taken(NamedTuple):
 
     Attributes:
         changes: the entries that changed, excluding those in `cold`.
-        cold: the names of the entries that were added as packed rows.
+        cold: the names of the entries that were added in their disk format, without decoding.
         lost: the names of the entries whose lost parts were restored (`lost_parts`).
     """
 
@@ -72,10 +72,10 @@ class Staging:
 
     Attributes:
         peer: the sender; None after its link went down or the transfer timed out.
-        offer: the sender's contexts and bucket hashes.
+        offer: the sender's causal contexts, and its hash of each bucket (group of entries).
         progress_ns: when the transfer last made progress.
         began_ns: when the shard was offered.
-        is_compared: whether the bucket hashes have been compared and the WANT was built.
+        is_compared: whether the bucket hashes have been compared with the local hashes, which sets `wanted`.
         wanted: the requested buckets.
     """
 
@@ -102,7 +102,8 @@ class Staging:
         self.is_compared = False
         self.wanted: tuple[int, ...] = ()
         self._chunks: list[_Chunk] = []
-        # The completely staged buckets, each with the hash that the sender offered for it.
+        # The buckets (groups of entries) that have arrived completely, each with the hash that the sender offered for
+        # it.
         self._done: dict[int, int] = {}
         # The requested buckets that are not complete yet.
         self._awaited: set[int] = set()
@@ -115,9 +116,9 @@ class Staging:
     def resume(self, earlier: "Staging") -> None:
         """Reuses the chunks of an interrupted transfer if their buckets still have the same hashes in the new offer.
 
-        A bucket may span several chunks, and is complete only with all of them. Dropping a chunk therefore also drops
-        every chunk that shares a bucket with it. If the sender runs an earlier release, nearly all adjacent chunks
-        share a bucket.
+        A bucket (a group of entries that is hashed together) may span several chunks, and is complete only with all of
+        them. Dropping a chunk therefore also drops every chunk that shares a bucket with it. If the sender runs an
+        earlier release, nearly all adjacent chunks share a bucket.
         """
         chunks = [chunk for chunk in earlier._chunks if chunk.stage.buckets]
         holding: dict[int, list[int]] = {}
@@ -135,7 +136,10 @@ class Staging:
         self._done = {bucket: self._bucket_hashes[bucket] for chunk in self._chunks for bucket in chunk.stage.buckets}
 
     def compare(self, shard: Shard) -> shard_wire.Want | None:
-        """Returns the response to the offer, or None if the local bucket hashes are not ready. Call it again then."""
+        """Returns the request for the buckets (groups of entries) whose hashes differ from the sender's.
+
+        Returns None while the local hashes are still being computed. Call it again then.
+        """
         if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
         self.is_compared = True
@@ -148,13 +152,13 @@ class Staging:
         return shard_wire.Want(self.offer.session, self.wanted)
 
     def add(self, message: bytes, stage: shard_wire.Stage, contexts: Sequence[CausalContext] = ()) -> bool:
-        """Stages a chunk. Returns False if it is not the next expected chunk.
+        """Buffers a chunk of the shard transfer. Returns False if it is not the next expected chunk.
 
         Args:
-            contexts: the contexts of its rows, if a thread has already decoded them.
+            contexts: the causal contexts of its rows (entries in disk format), if a thread has already decoded them.
 
         Raises:
-            CodecError: a row is malformed or has dots above the offer's trim point. Also raised if requested buckets
+            CodecError: a row is malformed or has dots outside the offer's `low`. Also raised if requested buckets
                 are still missing at the last chunk, because their entries would be treated as removed.
             LimitExceeded: the staged chunks exceed STAGED_BYTES_MAX.
         """
@@ -178,7 +182,7 @@ class Staging:
         return True
 
     def complete(self, shard: Shard) -> Complete:
-        """Combines the staged chunks. Call it after the last chunk has arrived."""
+        """Combines the buffered chunks of the shard transfer. Call it after the last chunk has arrived."""
         offer, last = self.offer, self._chunks[-1].stage
         assert last.grown is not None  # set only in the last chunk
         assert last.unapplied is not None
@@ -215,7 +219,7 @@ class Stagings:
 
     @property
     def is_preparing(self) -> bool:
-        """Whether bucket hashes are being computed, so that `tick` should be called soon."""
+        """Whether a shard is still being hashed for comparison with a sender's, so that `tick` is needed soon."""
         return any(staging.peer is not None and not staging.is_compared for staging in self._stagings.values())
 
     def holds(self, shard: Shard) -> bool:
@@ -236,7 +240,7 @@ class Stagings:
                 staging.progress_ns = now_ns
 
     def on_offer(self, peer: str, shard: Shard, offer: shard_wire.Offer, sums: list[int], *, now_ns: int) -> None:
-        """Accepts an offer, unless another peer is already transferring the shard. `tick` yields the response.
+        """Accepts a peer's offer to send a shard, unless another peer is already sending it. `tick` yields the reply.
 
         A duplicate offer is ignored. Comparing its hashes a second time could give a different set of buckets, and this
         node would then wait for buckets that the sender was never asked for.
@@ -275,7 +279,7 @@ class Stagings:
         contexts: Sequence[CausalContext] = (),
         now_ns: int,
     ) -> bool:
-        """Stages a chunk. Returns False if it is unexpected. For `contexts`, see `Staging.add`.
+        """Buffers a chunk of a shard transfer. Returns False if it is unexpected. For `contexts`, see `Staging.add`.
 
         Raises:
             CodecError: the chunk does not fit the offer, and was not staged.
@@ -327,9 +331,9 @@ def take_over(
     offered = Offered(takeover.known, applied, takeover.low, takeover.late)
     found = lost_parts.Compared(tuple(latest.values()), ())
     if lost_parts.can_detect(shard, takeover.low):
-        # This node has all events that the sender has trimmed. Any removal by the sender is therefore already known
-        # here, or arrives with the entry's state. If an entry was not sent, the sender has lost it rather than removed
-        # it, so it must be kept.
+        # This node has all old events that the sender no longer indexes. Any removal by the sender is therefore already
+        # known here, or arrives with the entry's state. If an entry was not sent, the sender has lost it rather than
+        # removed it, so it must be kept.
         found = lost_parts.compare(shard, applied, found.states)
         offered = offered._replace(late=CausalContext(shard.table))
         buckets = frozenset()
@@ -344,12 +348,12 @@ def take_over(
 def _split_rows(
     shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
 ) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
-    """Splits received rows into those that can be stored still encoded (packed) and those that must be joined.
+    """Splits entries received in disk format (rows) into those to store still encoded (packed) and those to join.
 
     A row can be added packed only if its entry is entirely new: no local entry has its name, and none of its dots is
-    known. Rarely, this node already knows a dot within the sender's trim point. That dot could belong to any entry, so
-    all rows are then joined. Companion entries are always decoded, because `expiry` needs them. If an entry arrives
-    both as a row and as a state, the state is newer.
+    known. Rarely, this node already knows a dot that the sender no longer indexes (`takeover.low`). That dot could
+    belong to any entry, so all rows are then joined. Hidden bookkeeping entries are always decoded, because `expiry`
+    needs them. If an entry arrives both as a row and as a state, the state is newer.
     """
     is_new = shard.known.isdisjoint(takeover.low)
     cold: dict[EntryName, bytes] = {}

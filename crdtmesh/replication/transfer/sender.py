@@ -1,4 +1,4 @@
-"""Sending side of a shard transfer, for peers that lack events which were trimmed from the index.
+"""Sending side of a shard transfer, for peers whose missing events were trimmed from the dot-to-entry index.
 
     A                                                    B
     OFFER  known set, applied set, trim point,   ──►
@@ -7,10 +7,12 @@
     STAGE  entries, in chunks                    ──►     stages each chunk; applies all with the last
                                                  ◄──     ACK of each chunk
 
-A first sends the entries of the buckets that differ, and the entries with a dot above the trim point that B has not
-applied. It then sends the entries that have changed since the offer. B thus receives a consistent snapshot of the shard
-and its contexts, as of the last chunk. If an entry of a requested bucket is not sent, it is empty at A. A bucket with
-equal hashes needs no entries, because equal dot stores stay equal under any union of contexts.
+The known set is all dots that A has seen, the applied set is the events that it has applied, and the trim point is the
+events that it no longer indexes. A sends the entries of the buckets (hashed groups of entries) that differ, and the
+entries with a dot above the trim point that B has not applied. It then sends the entries that have changed since the
+offer. B thus receives a consistent snapshot of the shard and its contexts, as of the last chunk. If an entry of a
+requested bucket is not sent, it is empty at A. A bucket with equal hashes needs no entries, because equal dot stores
+stay equal under any union of contexts.
 
 An interrupted transfer changes nothing. B keeps the chunks for a while, and in the next transfer requests only the
 buckets that it lacks or that have changed.
@@ -35,10 +37,10 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer import messages as shard_wire
 from crdtmesh.replication.transfer.chunks import Chunk, Unwritten, encode_chunk
 
-# Entries hashed in one step of computing the bucket hashes, which takes about 5 ms.
+# Entries hashed in one step before a shard is compared with a peer's copy. A step blocks the loop for about 5 ms.
 HASHED_PER_STEP: Final = 512
 
-# Estimated overhead of one row in a message.
+# Estimated overhead of one encoded entry in a message.
 _ROW_BYTES: Final = 8
 
 # The last chunk must carry all entries that changed during the transfer. If they do not fit, they are sent in ordinary
@@ -51,8 +53,8 @@ class OutgoingTransfer(RepairSession):
     """The transfer of one shard to one peer.
 
     Attributes:
-        is_offered: whether the OFFER has been built.
-        is_wanted: whether the peer's WANT has arrived.
+        is_offered: whether the first message (OFFER), with the hashes of the shard's entries, has been built.
+        is_wanted: whether the peer has responded with the groups of entries that it needs (WANT).
         is_failed: True if a chunk exceeded the message limit.
         oversized: the entry that caused the failure, if it was alone in its chunk.
         awaited: the numbers of the unacknowledged chunks.
@@ -88,18 +90,19 @@ class OutgoingTransfer(RepairSession):
         self.oversized: list[Entry] = []
         self.awaited: deque[int] = deque()
         self._buckets: deque[tuple[int, deque[int]]] = deque()
-        # True if part of the first bucket in `_buckets` was sent in an earlier chunk.
+        # True if part of the first bucket (group of entries) in `_buckets` was sent in an earlier chunk.
         self._is_split = False
         self._wants_return = wants_return
-        # A peer with an empty shard has nothing to merge with. Entries whose events are all trimmed are therefore sent
-        # to it in their disk format, which it need not decode.
+        # A peer with an empty shard has nothing to merge with. Entries whose events are all too old to be indexed are
+        # therefore sent to it in their disk format, which it need not decode.
         self._sends_rows = not theirs
-        # `_offered` is the offer's known set. `_known` and `_applied` are the contexts at the last check for changes.
+        # `_offered`: the dots that the shard had seen at the offer. `_known` and `_applied`: the dots that it had seen
+        # and applied at the last check for changed entries.
         self._offered = self._known = self._applied = CausalContext(shard.table)
         self._tails = 0
 
     def offer(self) -> bytes | None:
-        """Returns the body of the OFFER, or None if the bucket hashes are not ready. Call it again then."""
+        """Returns the transfer's first message (OFFER), or None while the shard is being hashed. Call it again then."""
         shard = self.shard
         if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
@@ -118,7 +121,7 @@ class OutgoingTransfer(RepairSession):
         return body_of(shard.table, shard_wire.OFFER.write, offer)
 
     def want(self, buckets: tuple[int, ...]) -> None:
-        """Queues the entries of the buckets that the peer has requested, and the other entries that it lacks."""
+        """Queues the entries of the hash buckets that the peer has requested, and the other entries that it lacks."""
         self.is_wanted = True
         shard = self.shard
         wanted: dict[int, deque[int]] = {bucket: deque() for bucket in buckets}
@@ -134,7 +137,7 @@ class OutgoingTransfer(RepairSession):
         self._queue = deque(number for number in self._dots if number not in within)
 
     def stage(self, clock: int) -> Chunk:
-        """Drafts the next STAGE. `staged` then returns its body."""
+        """Selects the entries of the transfer's next chunk. `staged` then returns the encoded message body."""
         self._refresh()
         numbers: list[int] = []
         buckets: list[int] = []
@@ -156,7 +159,7 @@ class OutgoingTransfer(RepairSession):
         return self.staging
 
     def staged(self, body: bytes | None) -> bytes:
-        """Returns the body of the drafted chunk. Encodes it now if `body` is None."""
+        """Returns the message body of the chunk that `stage` selected. Encodes it now if `body` is None."""
         chunk, self.staging = self.staging, None
         assert chunk is not None
         if body is None:
@@ -194,7 +197,7 @@ class OutgoingTransfer(RepairSession):
         return entry.size_bytes
 
     def _row(self, number: int, *, is_copied: bool) -> bytes | Unwritten:
-        """Returns an entry's encoded row if it is available, and otherwise the data from which to encode it."""
+        """Returns an entry in its disk format if it is available, and otherwise the data from which to encode it."""
         row = self.shard.entries.packed(number)
         if row is not None:
             return row
@@ -207,14 +210,14 @@ class OutgoingTransfer(RepairSession):
         return super()._cost(number, is_exact=is_exact) if row is None else len(row) + _ROW_BYTES
 
     def _changed(self) -> list[int]:
-        """Returns the entries that changed since the last check. Every change grows the known or the applied set."""
+        """Returns the entries that changed since the last check, found by the dots seen or applied since then."""
         shard = self.shard
         runs = [*shard.known.difference(self._known).intervals(), *shard.applied.difference(self._applied).intervals()]
         owners = (number for first, last in runs for _, _, number in shard.owners_within(first, last))
         return [number for number in dict.fromkeys(owners) if shard.entries.is_taken(number)]
 
     def _collect(self) -> tuple[list[int], list[int], list[int]]:
-        """Selects the next chunk. Returns its entries, their buckets, and the buckets that it completes.
+        """Selects a transfer's next chunk. Returns its entries, their hash buckets, and the buckets that it completes.
 
         To resume a transfer, the receiver can reuse only complete buckets and whole chunks. Three rules follow. A chunk
         never mixes entries of requested buckets with other entries. A bucket that does not fit in the current chunk
@@ -273,7 +276,7 @@ class OutgoingTransfers:
 
     @property
     def is_preparing(self) -> bool:
-        """Whether bucket hashes are being computed, so that `tick` should be called soon."""
+        """Whether a shard is still being hashed before its transfer, so that `tick` should be called soon."""
         return any(
             not queue[0].is_offered or (len(queue) > 1 and not queue[1].shard.fingerprints.is_up_to_date)
             for queue in self._queues.values()
@@ -295,7 +298,7 @@ class OutgoingTransfers:
         queue.append(self._new_transfer(shard, theirs, wants_return=wants_return))
 
     def holds(self, shard: Shard) -> bool:
-        """Returns True if a transfer of this shard is in progress, so that its index must not be trimmed."""
+        """Returns True if a transfer of this shard is in progress, so that its dot-to-entry index must be kept."""
         return any(
             transfer.shard is shard and transfer.is_offered for queue in self._queues.values() for transfer in queue
         )
@@ -326,7 +329,7 @@ class OutgoingTransfers:
         self._progress_ns.pop(peer, None)
 
     def tick(self) -> None:
-        """Times out stalled transfers, and sends the offers that are ready."""
+        """Times out stalled transfers, and offers each peer its next shard once that shard is hashed."""
         now_ns = self._kernel.now_ns
         for peer, progress_ns in list(self._progress_ns.items()):
             if now_ns - progress_ns >= self._kernel.options.repair_timeout_ns:
@@ -343,14 +346,14 @@ class OutgoingTransfers:
                 queue[1].shard.fingerprints.hash_pending(HASHED_PER_STEP)
 
     def on_want(self, peer: str, want: shard_wire.Want) -> None:
-        """Handles a WANT by sending the first chunks. Ignores a response to any offer but the current one."""
+        """Sends a transfer's first chunks once the peer has said what it needs. Ignores a reply to an older offer."""
         head = self._head(peer, want.session)
         if head is not None and not head.is_wanted:
             head.want(want.buckets)
             self._continue(peer, head)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
-        """Handles an ACK by sending the next chunks."""
+        """Sends the next chunks of a shard transfer after the peer has acknowledged a chunk."""
         head = self._head(peer, ack.session)
         if head is None or ack.chunk not in head.awaited:
             return
@@ -387,7 +390,7 @@ class OutgoingTransfers:
             self._end(peer)
 
     def _send(self, peer: str, head: OutgoingTransfer, encoded: bytes | None) -> bool:
-        """Sends the drafted chunk. If it exceeds the message limit, aborts the transfer and returns False."""
+        """Sends a transfer's next chunk. If it exceeds the message limit, aborts the transfer and returns False."""
         body = head.staged(encoded)
         if not head.is_failed:
             self._kernel.send_body(peer, wire.Kind.STAGE, body, head.shard.system)

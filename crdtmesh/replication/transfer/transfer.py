@@ -1,4 +1,4 @@
-"""Facade over the sending side, the receiving side and the audit of shard transfers.
+"""Facade over shard transfers (sending and receiving a shard's full state) and audits (checks for corrupt data).
 
 It is driven by timers (`on_maintenance`) and by incoming messages (`Receiver`).
 """
@@ -27,17 +27,18 @@ from crdtmesh.replication.transfer.audit import Auditor
 from crdtmesh.replication.transfer.receiver import Stagings, take_over
 from crdtmesh.replication.transfer.sender import OutgoingTransfers
 
-# Pause between slices of hashing. A slice takes about as long, so hashing uses at most half of the loop's time.
+# Entries are hashed in short steps for audits and shard transfers; this is the pause between steps. A step takes about
+# as long, so hashing uses at most half of the loop's time.
 _STEP_NS: Final = 5_000_000
 
 
 class Transfer:
-    """Coordinates shard transfers and audits.
+    """Coordinates transfers of whole shards, and audits, which compare entry hashes with a peer to detect corruption.
 
     Attributes:
         outgoing: the outgoing shard transfers.
         stagings: the incoming shard transfers.
-        auditor: compares shards with peers that have the same applied set.
+        auditor: compares shards with peers that have applied the same events.
         on_maintenance: the handler of each maintenance task.
     """
 
@@ -70,7 +71,7 @@ class Transfer:
 
     @property
     def is_preparing(self) -> bool:
-        """Whether bucket hashes are being computed, so that another slice must be scheduled."""
+        """Whether an audit or shard transfer is still hashing entries, so that another short step must be scheduled."""
         return self.outgoing.is_preparing or self.stagings.is_preparing or self.auditor.is_preparing
 
     def counters(self) -> dict[str, int]:
@@ -85,13 +86,13 @@ class Transfer:
         }
 
     def holds(self, shard: Shard) -> bool:
-        """Returns True if a shard is being sent or received, so that its index must not be trimmed."""
+        """Returns True if a shard is being sent or received, so that its dot-to-entry index must be kept."""
         return self.stagings.holds(shard) or self.outgoing.holds(shard)
 
     # --- maintenance tasks
 
     def _audit(self) -> None:
-        """Runs one slice of hashing for this node's audit and for the audits of peers, and handles mismatches."""
+        """Advances the hash comparisons of shards with peers by one short step, and starts repairing any mismatch."""
         kernel = self._kernel
         for peer, shard, body in self.auditor.tick(kernel.outbox.peers, kernel.systems, now_ns=kernel.now_ns):
             kernel.send_body(peer, wire.Kind.AUDIT, body, shard.system)
@@ -106,7 +107,7 @@ class Transfer:
         self._schedule_step()
 
     def _step(self) -> None:
-        """Runs the next slice of hashing for audits and transfers."""
+        """Hashes the next few entries for the pending audits and shard transfers."""
         if self.auditor.is_preparing:
             self._audit()
         self.advance()
@@ -116,7 +117,7 @@ class Transfer:
             self._kernel.maintenance.arm_by(MaintenanceTask.STEP, self._kernel.now_ns + _STEP_NS)
 
     def advance(self) -> None:
-        """Sends the offers and responses that have become ready, and times out stalled transfers."""
+        """Sends the shard offers and responses whose hashes have become ready, and times out stalled transfers."""
         if not (self.outgoing or self.stagings):
             return
         self.outgoing.tick()
@@ -127,7 +128,7 @@ class Transfer:
     # --- peer messages, by kind
 
     def on_offer(self, source: str, offer: shard_wire.Offer, system: System, _: wire.Frame) -> None:
-        """Handles an OFFER of a shard."""
+        """Handles a peer's offer to send a shard's full state."""
         sums = unpack_bucket_hashes(offer.sums)
         if sums is None:
             raise CodecError(f"expected the hashes of {BUCKETS} buckets, got {len(offer.sums)} bytes")
@@ -138,12 +139,12 @@ class Transfer:
         self.advance()
 
     def on_want(self, source: str, want: shard_wire.Want) -> None:
-        """Handles a WANT, with which a peer accepts our offer."""
+        """Handles a WANT, with which a peer accepts our offer of a shard and names the parts that it needs."""
         self.outgoing.on_want(source, want)
         self.advance()
 
     def on_stage(self, source: str, stage: shard_wire.Stage, system: System, frame: wire.Frame) -> None:
-        """Handles a STAGE: stages and acknowledges the chunk, and applies the shard after the last chunk."""
+        """Buffers and acknowledges a chunk of a shard transfer, and applies all chunks after the last."""
         if self._offloaded_messages.hold_back(frame, source, stage):
             return
         kernel = self._kernel  # the system is already registered, because a chunk is accepted only after its offer
@@ -161,14 +162,14 @@ class Transfer:
         )
 
     def on_audit(self, source: str, audit: shard_wire.Audit, system: System, _: wire.Frame) -> None:
-        """Handles an AUDIT of a shard."""
+        """Handles a peer's request to compare the hashes of a shard's entries, or its report of a mismatch."""
         shard = system.find(audit.shard)
         if shard is not None:
             self.auditor.on_audit(source, shard, audit)
             self._schedule_step()
 
     def _take_over(self, shard: Shard, source: str) -> None:
-        """Applies a complete transfer, and logs its chunks and its TAKEOVER row in one commit group."""
+        """Applies a complete shard transfer, and logs its chunks and a closing TAKEOVER record atomically."""
         kernel, event_writer = self._kernel, self._event_writer
         complete = self.stagings.take(shard)
         try:

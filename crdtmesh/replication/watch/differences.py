@@ -59,7 +59,7 @@ class DocumentDifference:
 
     @property
     def is_rewritten(self) -> bool:
-        """Whether the document's items were replaced by a rewrite between the two versions.
+        """Whether Yjs items were replaced by different items with the same ids between the two versions.
 
         This matters to a client, whose Yjs library would otherwise keep the replaced items forever.
         """
@@ -84,7 +84,7 @@ Difference = SetDifference | MapDifference | DocumentDifference | Comparison
 
 
 class Shown:
-    """The value of an entry at one version. It is immutable, because subscribers share it.
+    """The value of an entry at one version, as watches see it. It is immutable, because subscribers share it.
 
     Args:
         read: for a large entry, computes the value on first access. It may be called in any thread.
@@ -92,7 +92,7 @@ class Shown:
 
     Attributes:
         size_bytes: approximate memory of the value and of the index of its elements.
-        is_large: True if the entry is large, so that reading and comparing it should be offloaded.
+        is_large: True if the entry is large, so that reading and comparing it should run in a thread.
     """
 
     __slots__ = ("__weakref__", "_elements", "_read", "_value", "is_large", "size_bytes", "version")
@@ -146,7 +146,7 @@ class ShownDocument(Shown):
 
     @property
     def rewritten(self) -> int:
-        """How many times the document's items have been replaced by a rewrite."""
+        """How many joins have replaced Yjs items of the document with different items that have the same ids."""
         return self._store.rewritten
 
     def whole(self) -> bytes:

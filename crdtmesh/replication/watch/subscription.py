@@ -24,8 +24,9 @@ from crdtmesh.replication.watch.differences import (
     whole,
 )
 
-# Limits on the delivered batches that are retained for resuming. They exceed what gRPC and the kernel can buffer for a
-# client that has disappeared (64 KiB windows and a few socket buffers).
+# Limits on the delivered batches of changes that a watch retains, so that its client can resume after a disconnect.
+# They exceed what gRPC and the kernel can buffer for a client that has disappeared (64 KiB windows and a few socket
+# buffers).
 KEPT_BATCHES_MAX: Final = 64
 KEPT_SIZE_BYTES_MAX: Final = 1024 * 1024
 
@@ -47,7 +48,7 @@ class Selection:
     is_latest: bool = False
 
     def has(self, key: EntryKey) -> bool:
-        """Returns True if an entry is selected. Companion entries are never selected."""
+        """Returns True if an entry is selected. Hidden bookkeeping entries are never selected."""
         if key.system != self.system or self.type_name not in ("", key.type_name) or SEPARATOR in key.key:
             return False
         return key.key.startswith(self.prefix) if self.key is None else key.key == self.key
@@ -65,11 +66,11 @@ class WatchKind(enum.IntEnum):
 
 
 class SnapshotReason(enum.IntEnum):
-    """Reasons for starting a snapshot. The values match `crdtmesh.v1.SnapshotReason`."""
+    """Why a watch sends a full snapshot of its entries. The values match `crdtmesh.v1.SnapshotReason`."""
 
     FIRST = 1
     OTHER_NODE = 2
-    """The resume token is from another node, or from an earlier run of this node."""
+    """The resume token is from another node, or from before this node's restart."""
     EXPIRED = 3
     """The reader was disconnected for too long, or the batches that it missed are no longer retained."""
     OTHER_SELECTION = 4
@@ -101,7 +102,7 @@ class WatchEvent(NamedTuple):
 
 
 def resolved(event: WatchEvent) -> WatchEvent | None:
-    """Computes the values or the difference that an event postponed. Returns None if the value is unchanged.
+    """Replaces a watch event's pending `Comparison` with its values or difference. Returns None if nothing changed.
 
     This costs O(entry), and may run in any thread.
     """
@@ -158,10 +159,10 @@ WatchEnd = Literal["limit_reached", "storage_failed"]
 
 
 class Watch:
-    """One subscription. Only `watches.Watches` may change it.
+    """One client's (the reader's) subscription to the changes of entries. Only `watches.Watches` may change it.
 
     Attributes:
-        number: identifies the watch within this run of the node.
+        number: identifies the watch within this process.
         selection: the watched entries.
         interval_ns: minimum time between batches.
         begins: if set, the next batch starts a snapshot for this reason.
@@ -221,12 +222,12 @@ class Watch:
 
     @property
     def is_free(self) -> bool:
-        """Whether the next batch may be built once it is due."""
+        """Whether the next batch of changes may be built: the reader is connected and has taken all earlier batches."""
         return self.parked_ns is None and self.committing is None and not self.queue
 
     @property
     def has_work(self) -> bool:
-        """Whether there are entries to put into a batch."""
+        """Whether the initial snapshot is unfinished, or changed entries have yet to be reported."""
         return not self.is_complete or bool(self.dirty)
 
     @property
@@ -244,7 +245,7 @@ class Watch:
 
     @property
     def due_ns(self) -> int:
-        """When the next batch may be built. A snapshot, or the rest of an overfull batch, continues immediately."""
+        """When the next batch may be built: at once for a snapshot, or for changes that did not fit the last batch."""
         return self._free_ns if self.is_complete and not self._is_truncated else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
@@ -261,7 +262,7 @@ class Watch:
         self.dirty[key] = self.dirty.get(key, False) or (was_marked and is_late)
 
     def taken(self, events: list[WatchEvent], size_bytes: int, now_ns: int) -> WatchBatch | None:
-        """Builds and returns the next batch, which then waits for the disk.
+        """Builds and returns the next batch of changes, which is held back until the states in it are on disk.
 
         Returns None if there is nothing to send.
         """

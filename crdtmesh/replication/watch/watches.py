@@ -1,10 +1,10 @@
 """The watches of a node: tracks changed entries, and builds batches for subscribers within memory limits.
 
-This is a core without I/O. It is notified of changed entries, reads them from the replica when a batch is due, and
-returns a ticket for each batch. The batch may be delivered once the replica's commit barrier has released the ticket.
-Events are derived from versions and values, not from the notifications, so the order and number of notifications cannot
-duplicate or hide a change. Snapshots take the same path, a limited number of entries at a time, so that a large
-snapshot does not block the engine.
+This is a state machine without I/O. It is notified of changed entries, reads them from the replica when a batch is due,
+and returns a ticket (an id) for each batch. The batch may be delivered once the replica reports for that ticket that
+the states in the batch are on disk. Events are derived from versions and values, not from the notifications, so the
+order and number of notifications cannot duplicate or hide a change. Snapshots take the same path, a limited number of
+entries at a time, so that a large snapshot does not block the engine.
 
 `crdtmesh.engine.watch_streams` does the streaming and waiting. Consistency levels do not apply: a watch shows the state
 on this node's disk, and with `is_early` also changes that are on a peer's disk.
@@ -33,9 +33,9 @@ from crdtmesh.replication.watch.subscription import (
     resolved,
 )
 
-# A batch is sent as one message, and is closed when it reaches either limit. The limits keep it far below the
-# endpoint's maximum of 16 MiB. Much smaller batches would make snapshots slow, because each batch waits for a commit,
-# and a busy disk may manage only four commits per second.
+# A batch of watch events is sent as one message, and is closed when it reaches either limit. The limits keep it far
+# below the endpoint's maximum of 16 MiB. Much smaller batches would make snapshots slow, because each batch waits for a
+# commit, and a busy disk may manage only four commits per second.
 BATCH_EVENTS_MAX: Final = 1_024
 BATCH_SIZE_BYTES_MAX: Final = 512 * 1024
 
@@ -104,7 +104,7 @@ class Watches:
     Args:
         source: provides the entries.
         options: the limits.
-        run: a unique alphanumeric id of this run of the node, used in resume tokens.
+        run: a unique alphanumeric id of this process, used in resume tokens.
     """
 
     def __init__(self, source: Source, options: WatchOptions, *, run: str) -> None:
@@ -209,7 +209,10 @@ class Watches:
                     self._activate(watch)
 
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
-        """Builds the batches that are due. Returns their tickets, which the caller passes to the commit barrier."""
+        """Builds the batches of changes that are due, and returns the tickets of those that must wait for the disk.
+
+        The caller passes each ticket to `committed` once all changes so far are on disk.
+        """
         if not (self._active or self._parked):
             return []
         while self._parked:
@@ -378,7 +381,7 @@ class Watches:
         return event if is_large else resolved(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
-        """Fast path of `_event` for a small existing entry, if the reader wants only current values."""
+        """Returns the watch event for a small existing entry if the reader wants no differences; None if unchanged."""
         old, version = watch.shown.get(key), view.version
         if old is not None and old.version == version:
             return None
