@@ -29,14 +29,14 @@ ANNOUNCEMENT_TYPE: Final = "LWWRegister"
 
 
 def entry_key(node: str) -> EntryKey:
-    """Returns the key of a node's announcement."""
+    """Returns the key of a node's announcement: the replicated entry that lists the actors that it can run."""
     return EntryKey(MESH_SYSTEM, node, ANNOUNCEMENT_TYPE)
 
 
 def is_entry_key(key: EntryKey) -> bool:
-    """Whether an entry is a node's announcement.
+    """Whether an entry is a node's announcement, which lists the actors that the node can run.
 
-    An announcement's key is its node's name. All other keys in `_mesh` contain a control character.
+    An announcement's key is its node's name. All other keys in the internal system `_mesh` contain a control character.
     """
     return key.system == MESH_SYSTEM and key.type_name == ANNOUNCEMENT_TYPE and key.key.isprintable()
 
@@ -83,7 +83,7 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
 
 
 class _Entry(NamedTuple):
-    """The decoded announcement of one node. `start` identifies the run of the node's process that wrote it."""
+    """The actors, topics and features that one node has announced. `start` changes each time that node restarts."""
 
     start: str
     offers: Offers
@@ -109,7 +109,7 @@ class Announcements:
         self._abilities: Mapping[str, Collection[Ability]] = {}
 
     def set_entry(self, node: str, value: Any) -> None:
-        """Records a node's announcement, given its replicated value. A malformed value counts as no announcement."""
+        """Records the replicated value in which a node announces its actors. A malformed value counts as absent."""
         entry = _read(value)
         if entry is None:
             self._entries.pop(node, None)
@@ -117,12 +117,12 @@ class Announcements:
             self._entries[node] = entry
 
     def start_of(self, node: str) -> str | None:
-        """Returns the hex id of the process run that wrote a node's announcement; None if the node has none."""
+        """Returns the start id (new at each restart, in hex) with which a node announced its actors, or None."""
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
     def lists_all_abilities(self, node: str) -> bool:
-        """Whether a node's announcement lists every `Ability` that this version has."""
+        """Whether a node has announced support for every feature (`Ability`) that this version has."""
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES
 
@@ -131,10 +131,10 @@ class Announcements:
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
 
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
-        """Returns the sorted names of the other nodes that lack an ability.
+        """Returns the sorted names of the other nodes that lack a feature, because their version is too old.
 
-        Such nodes might drop or misread data that needs the ability. The check covers live nodes, absent voters, and
-        absent non-voters that have offered actors.
+        Such nodes might drop or misread the feature's data. The check covers live nodes, absent voters, and
+        absent non-voters (`abstaining`) that have announced actors.
         """
         offering = {node for node, entry in self._entries.items() if entry.offers}
         concerned = {*self._live, *voters, *offering.intersection(abstaining)} - {self._node}
@@ -147,7 +147,7 @@ class Announcements:
 
     @property
     def are_known(self) -> bool:
-        """Whether this node has a list of live members or at least one announcement."""
+        """Whether this node knows anything about the mesh yet: its live members, or some node's list of actors."""
         return bool(self._entries or self._live)
 
     def set_live(
@@ -160,8 +160,8 @@ class Announcements:
         """Replaces the list of live members.
 
         Args:
-            starts: each member's start id in hex, by node name.
-            abilities: each member's abilities. A member that is not listed has all abilities of this version.
+            starts: each member's start id (new at each restart) in hex, by node name.
+            abilities: the features that each member supports. A member that is not listed supports all of them.
             read_only: the members whose disk has failed.
             lost: the nodes that became unreachable without announcing their departure.
         """
@@ -171,18 +171,18 @@ class Announcements:
         self._lost = lost
 
     def offers(self) -> dict[str, Offers]:
-        """Returns the actors that each other live node offers.
+        """Returns the actors that each other live node can run.
 
         Read-only nodes are left out: they cannot store state.
         """
         return {node: entry.offers for node, entry in self._others() if node not in self.read_only}
 
     def ever_offered(self, actor: ActorAddress) -> bool:
-        """Whether the last announcement of any node, live or not, offers an actor."""
+        """Whether any node, live or not, included an actor in the last list of actors that it announced."""
         return any(offer.address == actor for entry in self._entries.values() for offer in entry.offers)
 
     def lost(self, actor: ActorAddress) -> list[str]:
-        """Returns the nodes that were offering an actor when they became unreachable, sorted."""
+        """Returns the nodes that had a host for an actor when they became unreachable, sorted."""
         entries = [(node, self._entries[node]) for node in sorted(self._lost) if node in self._entries]
         return [node for node, entry in entries if any(offer.address == actor for offer in entry.offers)]
 

@@ -44,7 +44,7 @@ If an actor declares any of these names itself, all five lose their built-in mea
 """
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-"""The action in which a host computes the state as of an old event (a base snapshot).
+"""The internal action that makes a host replay an actor's oldest events into a snapshot of its state.
 
 The events up to that point can then be deleted from the actor's history.
 """
@@ -64,7 +64,7 @@ state. The state that it returns is stored. It is not called for a value that lo
 """
 
 OPAQUE_TYPE: Final = "LWWRegister"
-"""The CRDT that holds an opaque state.
+"""The CRDT that holds an opaque state: an actor's state as bytes that the node cannot interpret or merge.
 
 It keeps concurrent values until a write has seen them all, and orders them by the hybrid clock.
 """
@@ -77,7 +77,10 @@ This exceeds the cores of most machines, because jobs often wait for I/O.
 
 DEACTIVATION_TIMEOUT_MS: Final = 10_000
 SNAPSHOT_INTERVAL_MS: Final = 2_000
-"""The default idle timeout of an activation and the default time between two revisions. Both are as in Spawn."""
+"""The default idle timeout of an activation and the default time between two saved revisions of a state.
+
+Both values are those of Spawn, the actor framework whose protocol the node implements.
+"""
 
 # The size limit of a name. Names are keys in the replicated state, are sent with every delta, and appear in error
 # messages, so they must be short. 256 bytes still hold a URN with one or two UUIDs.
@@ -93,10 +96,10 @@ TIMERS_MAX: Final = 64
 
 
 class Kind(enum.IntEnum):
-    """Spawn's kinds of actors, with the numbers of `spawn.actors.Kind`.
+    """The kinds of actors in the protocol of the Spawn actor framework, with the numbers of `spawn.actors.Kind`.
 
     UNKNOWN and PROXY have no meaning in Spawn, and are treated as NAMED. A PROJECTION is a NAMED actor that also
-    consumes the events of its sources.
+    consumes the events of other actors.
     """
 
     UNKNOWN = 0
@@ -109,7 +112,7 @@ class Kind(enum.IntEnum):
 
 
 class StateKind(enum.Enum):
-    """The kind of an actor's state; decides where the actor runs and how its turns are applied."""
+    """The kind of an actor's state; decides where the actor runs and how its changes are stored."""
 
     NONE = enum.auto()
     MERGED = enum.auto()
@@ -147,7 +150,7 @@ class Follow(NamedTuple):
     track: str = ""
 
     def action_for(self, called: str) -> str:
-        """Returns the projection's action for events that the source's action `called` produced; "" to skip them."""
+        """Returns the action that handles the events from the followed actor's action `called`; "" to skip them."""
         return dict(self.routes).get(called, "") if self.routes else self.action
 
 
@@ -180,16 +183,16 @@ class ActorDefinition:
             for an opaque state, and this node's disk otherwise.
         channels: its subscriptions.
         timers: (action, period in milliseconds).
-        crons: (action, times) of its schedules. Each occurrence runs once in the whole mesh.
+        crons: (action, times) of its cron schedules. Each occurrence runs once in the whole mesh.
         is_eager: it is activated, or for a stateless actor its timers start, at registration instead of at its first
             call.
         is_available: another node may serve the opaque state while the actor's owner is unreachable. Both nodes may
-            then write. The later value wins, and the other value is saved as a losing sibling.
+            then write. The later value wins, and the other value is saved for inspection.
         in_order: actions that receive durable messages one at a time, in publishing order.
         revisions_max: earlier opaque states to keep; 0 for none.
         snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
         history_ms: the retention time of its events; 0 for an actor without a history.
-        follows: its sources, if it is a projection.
+        follows: the actors whose events it consumes, if it is a projection.
         handlers: details of the actions in `follows`.
         records_states: its events record the state after each turn, instead of the call.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
@@ -250,7 +253,7 @@ class ActorDefinition:
 
     @property
     def records_calls(self) -> bool:
-        """Whether the actor's history records the call itself when a turn changes the state and emits no event."""
+        """Whether a call that changes the state but emits no event is itself recorded in the actor's event history."""
         return self.history_ms > 0 and not self.records_states
 
     @property
@@ -293,7 +296,7 @@ class ActorDefinition:
 
     @property
     def answers_reads(self) -> bool:
-        """Whether the actor declares any of `READ_ACTIONS`, which disables all built-in reads."""
+        """Whether the actor declares a read action such as `get`. The node then answers no such action itself."""
         return not READ_ACTIONS.isdisjoint(self.actions)
 
 

@@ -8,7 +8,7 @@ RuntimeRefusal               a command was rejected, and nothing was changed
     └── ShuttingDown             the node is draining
 
 Calls do not raise exceptions: a failure is a value, `CallFailure(id, code, outcome, message)`. Codes and outcomes have
-the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the edge forwards them unchanged.
+the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the API server forwards them unchanged.
 
 | code | outcome | when |
 |---|---|---|
@@ -30,8 +30,8 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the edge fo
 
 Three codes are normally `not_applied`, and `unknown` only in these cases:
 
-- `handler_error`: a job was cancelled or dropped, or the edge could not convert the action's result. If the action
-  itself fails, its turn is rolled back.
+- `handler_error`: a job was cancelled or dropped, or the API server could not convert the action's result. If the
+  action itself fails, its turn is rolled back.
 - `invalid_request`: the action ran, but its pipe or forward exceeded the hop limit, or its reply is too large to send
   between nodes.
 - `limit_reached`: a job ran, but its result is too large to store.
@@ -94,14 +94,14 @@ class ShuttingDown(RuntimeRefusal):
 
 
 class RegistrationRefused(RuntimeRefusal):
-    """A definition was rejected. None of the definitions in the request were registered."""
+    """An actor definition was rejected. None of the definitions in the request were registered."""
 
 
 class DefinitionConflict(RegistrationRefused):
     """A host on this or another node has declared the actor differently. Retry after that host has disconnected.
 
     Attributes:
-        nodes: the other nodes that offer the actor; empty if the conflicting host is on this node.
+        nodes: the other nodes that have a host for the actor; empty if the conflicting host is on this node.
     """
 
     def __init__(self, message: str, *, actor: ActorAddress, nodes: tuple[str, ...] = ()) -> None:
@@ -111,7 +111,7 @@ class DefinitionConflict(RegistrationRefused):
 
 
 class SpawnRefused(RuntimeRefusal):
-    """An instance could not be spawned. None of the instances in the request were spawned."""
+    """An instance of an actor template could not be spawned. None of the instances in the request were spawned."""
 
 
 class SubscriptionRefused(RuntimeRefusal):

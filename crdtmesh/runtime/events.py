@@ -1,4 +1,4 @@
-"""Events that a runtime reports to its driver."""
+"""Events that the actor runtime, which does no I/O itself, reports to the node's engine."""
 
 from typing import NamedTuple
 
@@ -7,7 +7,7 @@ from crdtmesh.runtime.messages import CallFailure, HostId
 
 
 class OffersChanged(NamedTuple):
-    """The actors that this node hosts, or its clients' topics, have changed. The driver must announce them again."""
+    """The actors that this node hosts, or its clients' topics, have changed and must be announced to its peers."""
 
 
 class PeerRejected(NamedTuple):
@@ -57,7 +57,7 @@ class TurnAbandoned(NamedTuple):
 
 
 class OneWayCallFailed(NamedTuple):
-    """A one-way call has failed: a side effect, a topic's message, a timer's call or a delayed call."""
+    """A call that has no waiting caller has failed: a side effect, a topic's message, a timer or a delayed call."""
 
     actor: ActorAddress
     action: str

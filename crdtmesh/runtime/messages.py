@@ -1,8 +1,8 @@
 """The values that go into a `Runtime` and come out of it.
 
 Per-call values are plain tuples or columns (parallel lists), so that the hot path calls no constructors. `Call` and
-`TurnAnswer` only *name* the fields of a tuple: the edge may pass `zip(ids, addresses, actions, ...)` straight from a
-batch's columns. The outputs are columns that it can pass to protobuf unchanged.
+`TurnAnswer` only *name* the fields of a tuple: the API server may pass `zip(ids, addresses, actions, ...)` straight
+from a batch's columns. The outputs are columns that it can pass to protobuf unchanged.
 """
 
 from collections.abc import Callable, Sequence
@@ -45,12 +45,12 @@ NOOP_URL: Final = "type.googleapis.com/spawn.Noop"
 """The type URL of Spawn's explicit empty payload."""
 
 STATE_VALUE: Final = "type.googleapis.com/crdtmesh.v1.Value"
-"""The type URL of the reply to a read action."""
+"""The type URL of a CRDT's value in the reply to a built-in read action, such as `get`."""
 
 STATE_CHANGED: Final = "changed"
 STATE_UNCHANGED: Final = "unchanged"
 STATE_REPEATED: Final = "repeated"
-"""The outcomes of `Runtime.update`. Its reply carries one of these strings in place of a type URL.
+"""The outcomes of a state update (`Runtime.update`). Its reply carries one of these strings in place of a type URL.
 
 `STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
 to a retried call whose original result was too large to store.
@@ -67,19 +67,19 @@ The request is routed like a call, and its payload is the revision number in dec
 """
 
 CALLS: Final = "\x1fcalls"
-"""The command that asks a node for what only it knows about durable work, such as its running attempts.
+"""The internal command that asks a node for its in-memory status of durable calls, such as which are running.
 
-With a payload it makes other requests about durable work; see `durable.call_commands`.
+A payload selects another request about these calls; see `durable.call_commands`.
 """
 
 CONFIRM: Final = "\x1fconfirm"
-"""The command that asks an actor's owner to have a majority confirm the actor's opaque state.
+"""The internal command that asks the node that runs an actor to have a majority confirm the actor's state.
 
-The owner uses the ballot of its activation, so the activation is not preempted. The reply is the state's value.
+That node uses the ballot of the running activation, which a new ballot would preempt. The reply is the state's value.
 """
 
 SUBSCRIBED: Final = "\x1fsubscribed"
-"""The command that asks a node to reply once it has stored an actor's subscription on disk.
+"""The internal command that asks a node to reply once it has stored an actor's subscription on disk.
 
 The topic is sent in the type URL field.
 """
@@ -110,12 +110,12 @@ class CallExtra(NamedTuple):
     Attributes:
         metadata: passed on to the host.
         caller: the actor that calls, if any; passed on to the host.
-        hops: pipes and forwards that led to this call.
+        hops: how many times actors have passed the call on to another actor (pipes and forwards).
         scheduled_ms: the due time in Unix milliseconds; 0 for now. The reply to a delayed call only confirms that it is
             stored.
         by: the client that requested the durable call; empty if an actor did.
-        is_kept: the call is an attempt of a stored task, so it is retried if the host is lost.
-        guard: set if the call is a durable task for an opaque state.
+        is_kept: the call is an attempt of a durable call or message, so it is retried if the host is lost.
+        guard: the deduplication data of a durable call or message whose target has an opaque state.
     """
 
     metadata: dict[str, str]
@@ -163,7 +163,7 @@ class TurnEffects(NamedTuple):
     Attributes:
         operations: the turn's operations on a replicated state.
         state: the new opaque state; None if the turn changed neither the state nor its tags.
-        workflow: the side effects, broadcast and route that the turn requested, or None.
+        workflow: the further calls and the broadcast that the turn requested, or None.
         is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
         beginning: a base snapshot: the state after some event. The history is then truncated up to that event.
@@ -178,7 +178,7 @@ class TurnEffects(NamedTuple):
 
 
 Operations: TypeAlias = Sequence[Operation] | InvalidOperation | TurnEffects
-"""What a turn did: its operations, the error from decoding them, or a `TurnEffects`.
+"""What a turn did: its CRDT operations, the error from decoding them, or a `TurnEffects`.
 
 A decoding error is passed as a value, so that the turn fails in order with the host's other results.
 """
@@ -187,7 +187,7 @@ A decoding error is passed as a value, so that the turn fails in order with the 
 class TurnAnswer(NamedTuple):
     """A host's result for a turn. Any tuple with these four fields is accepted.
 
-    `operations` are in order, and empty if the turn changed nothing.
+    `operations` are the turn's changes to the state, in order; empty if the turn changed nothing.
     """
 
     turn: int
@@ -216,7 +216,7 @@ class TurnFailure(NamedTuple):
 
 
 class StateUpdate(NamedTuple):
-    """Brings a host's copy of one actor's state up to date, before the turns of the same batch.
+    """Updates a host's cached copy of one actor's state. The host applies it before the turns that are sent with it.
 
     The update has one of three forms:
 
@@ -245,9 +245,9 @@ class TurnColumns:
     Attributes:
         states: updates to the host's copies of states. The host applies them in order, before the turns.
         turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is the time that is left.
-        extras: (turn, extra) of the few turns that have one.
+        extras: (turn, `CallExtra`) for the few turns that have optional fields, such as metadata.
         cancelled: turns whose caller no longer waits.
-        released: actors whose copy the host may drop; their next turn comes with a whole state.
+        released: actors whose cached state the host may drop; their next turn comes with a whole state.
     """
 
     __slots__ = (
@@ -351,4 +351,4 @@ class ActorOffer:
 
 
 Offers: TypeAlias = Sequence[ActorOffer]
-"""All actors that one node has hosts for."""
+"""All actors that one node's hosts can run."""

@@ -46,7 +46,7 @@ CONFLICT_CHARS_MAX: Final = 1_000
 
 
 class Commands:
-    """Sends commands to other nodes, and executes the commands that arrive."""
+    """Sends and executes the internal commands between nodes, such as stopping an actor or restoring its state."""
 
     def __init__(  # noqa: PLR0913 - the parts, by name
         self,
@@ -80,13 +80,13 @@ class Commands:
         }
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Executes a command from this node or a peer."""
+        """Executes an internal command, such as `STOP`, which arrives as a call from this node or a peer."""
         self._take[turn.call[2]](turn, turn.call[1], now_ns)
 
     # --- stopping
 
     def stop_everywhere(self, caller: Caller, call_id: int, actor: ActorAddress, *, now_ns: int) -> None:
-        """Stops an actor on this node and on all others that offer it; the reply says whether it ran anywhere."""
+        """Stops an actor on this node and on all others that host it; the reply says whether it was active anywhere."""
         turn = self._router.admit(caller, (call_id, actor, STOP, "", b"", 0, None), now_ns=now_ns)
         address = self._instances.resolve(actor)
         if turn is None or self._router.refuses_unknown(turn, address):
@@ -133,7 +133,7 @@ class Commands:
         self._lifecycle.settle_drained(now_ns=now_ns)
 
     def restore(self, caller: Caller, call_id: int, actor: ActorAddress, revision: int, *, now_ns: int) -> None:
-        """Restores a revision at the node where the actor runs, after the calls that are already in its mailbox."""
+        """Resets an actor's state to a saved revision, on the node that runs it, after the calls in its mailbox."""
         turn = self._router.admit(caller, (call_id, actor, RESTORE, "", b"", 0, None), now_ns=now_ns)
         if turn is None:
             return
@@ -165,7 +165,7 @@ class Commands:
         self._replies.reply(turn, "", b"")
 
     def report_conflict(self, conflict: DefinitionConflict, *, now_ns: int) -> None:
-        """Notifies the nodes that already offer an actor that a host here tried to declare the actor differently."""
+        """Notifies the nodes that already host an actor that a host here tried to declare the actor differently."""
         for node in conflict.nodes:
             if node in self._routes.reachable:
                 message = f"{conflict} (tried at another node)".encode()

@@ -31,7 +31,7 @@ class RuntimeOptions:
         overdue_max_ms: how long a turn may keep running after its deadline. It is then abandoned, and its actor is
             restarted. A small value discards work whose caller has stopped waiting. With a large value, a handler that
             cannot be stopped blocks its actor for longer.
-        definitions_max: actors that this node may know from its own hosts.
+        definitions_max: actor definitions that this node's hosts may register.
         activations_max: actors in memory at once. At the limit, the actors that have been idle longest are evicted; if
             none is idle, a call to an inactive actor is refused. An idle actor takes about 1 kB in the node, so 250 MB
             in all, plus memory in its host.

@@ -1,7 +1,7 @@
 """Refusals: deliberate failures of an action, with a machine-readable reason and values.
 
 Between nodes a failure is a single string. The refusal is appended to the message after a control character, so it
-passes unchanged through older nodes that do not know the format. The edge splits the two again.
+passes unchanged through older nodes that do not know the format. The API server splits the two again.
 """
 
 import json
@@ -16,19 +16,22 @@ HANDLER_MESSAGE_CHARS_MAX: Final = 2_000
 """The longest error message of a handler. Longer messages, such as stack traces, are truncated."""
 
 REFUSAL_CHARS_MAX: Final = 1_024
-"""The size limit of a refusal's JSON. It must fit into gRPC trailers, which clients limit to 8 KiB in all."""
+"""The size limit of a refusal: the JSON with the machine-readable reason why an action rejected a call.
 
-# The suffix that marks an error message as final, so that the task is not retried. It is removed before a caller sees
-# the message.
+It must fit into gRPC trailers, which clients limit to 8 KiB in all.
+"""
+
+# The suffix that marks an error message as final, so that a failed job, durable call or message is not retried. It is
+# removed before a caller sees the message.
 _FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
-"""The refusal for an update that would take more from a bounded counter than this node's share (its *rights*)."""
+"""The machine-readable error for an update that takes more from a bounded counter than this node's share of it."""
 
 
 def with_refusal(message: str, refusal: str) -> str:
-    """Joins a message and a refusal into one string. The message is truncated so that the refusal stays whole."""
+    """Appends a machine-readable reason (`refusal`, JSON) to an error message, truncating only the message."""
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
         return message
     return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
@@ -47,7 +50,8 @@ def is_final(failure: CallFailure) -> bool:
 def for_caller(failure: CallFailure) -> CallFailure:
     """Converts a failure to the form that callers see.
 
-    The internal "do not retry" marker is removed, and a refusal moves from the message to its own field.
+    The internal "do not retry" marker is removed, and any appended machine-readable reason moves from the message to
+    the field `refusal`.
     """
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))
@@ -61,7 +65,7 @@ def for_caller(failure: CallFailure) -> CallFailure:
 
 
 def _reason(refusal: str) -> str:
-    """Returns the reason in a refusal, or an empty string if the text is not a valid refusal."""
+    """Returns the `reason` field of an error's machine-readable JSON; empty if that JSON is not valid."""
     try:
         document = json.loads(refusal)
     except (RecursionError, ValueError):

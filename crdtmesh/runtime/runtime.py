@@ -1,8 +1,8 @@
-"""The actor runtime of one node. It is a core, without I/O: calls go in, and turns and replies come out as values.
+"""One node's actor runtime, a state machine without I/O: calls go in, and turns and replies come out as values.
 
 Each call gets exactly one reply, unless its caller cancels it or disconnects. The node's engine drives the runtime in
 this order: inputs, `tick`, `seal`, the replica's outputs and events, `take_outgoing`, `take_events`. The module is long
-because it has one method for each input and query of the driver.
+because it has one method for each input and query of the engine.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
@@ -51,8 +51,8 @@ class Runtime:
 
     Args of the constructor:
         placement: where actors run, as this node sees it.
-        replica: the replicated state. The runtime reads it, updates it and requests commit barriers. The driver handles
-            the replica's other inputs and its outputs.
+        replica: the replicated state. The runtime reads it, updates it and requests commit barriers. The node's engine
+            handles the replica's other inputs and its outputs.
         encode_state: encodes `(type name, plain value)` as a `crdtmesh.v1.Value`, for replies that the node makes
             itself.
 
@@ -148,8 +148,8 @@ class Runtime:
         Activations on a host with a different definition finish their turns in flight, and then move.
 
         Args:
-            host: the id that the edge has assigned to the host.
-            definitions: the actors that the host offers.
+            host: the id that the API server has assigned to the host.
+            definitions: the actors that the host can run.
             keeps_state: whether the host caches states. Only the value from its first connection is used.
             is_reader: the host only consumes messages, so it cannot be the host that this node has started.
 
@@ -190,7 +190,7 @@ class Runtime:
             self.publishing.host_answered(record, answers, failures)
 
     def large_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """Returns the state update in a host's result if it is large enough for a worker thread; otherwise None."""
+        """Returns the state update in a host's result if it is so large that a thread must compute it; else None."""
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
@@ -237,12 +237,12 @@ class Runtime:
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
 
     def forget(self, actor: ActorAddress) -> bool:
-        """Deletes an actor's spawn record and subscriptions. Its state is a separate entry, and is not deleted.
+        """Deletes an actor's subscriptions and the record of which template it was spawned from, but not its state.
 
         A deleted instance's idle activations and timers end too.
 
         Returns:
-            Whether there was a spawn record or a subscription.
+            Whether there was such a record or a subscription.
 
         Raises:
             ReplicationError: the node is read-only; nothing was changed.
@@ -262,8 +262,8 @@ class Runtime:
     def update(self, caller: CallerId, number: int, update: Update) -> None:
         """Queues a `State.Update` in the mailbox of the actor that owns the state.
 
-        The reply has `number` as its id, `STATE_CHANGED` or `STATE_UNCHANGED` as its type URL, and the encoded new
-        state as its payload.
+        The reply has `number` as its id, `STATE_CHANGED`, `STATE_UNCHANGED` or `STATE_REPEATED` as its type URL, and
+        the encoded new state as its payload.
         """
         self._router.take_update(self._replies.caller(caller), number, update, now_ns=self._kernel.now_ns)
 
@@ -275,7 +275,7 @@ class Runtime:
         self._commands.stop_everywhere(self._replies.caller(caller), call_id, actor, now_ns=self._kernel.now_ns)
 
     def restore(self, caller: CallerId, call_id: int, actor: ActorAddress, revision: int) -> None:
-        """Replaces an actor's state with one of its revisions. The reply follows when that is done."""
+        """Resets an actor's state to one of its saved earlier revisions. The reply follows when that is done."""
         self._commands.restore(self._replies.caller(caller), call_id, actor, revision, now_ns=self._kernel.now_ns)
 
     def subscribe(self, subscriber: CallerId, topic: Topic) -> None:
@@ -309,7 +309,7 @@ class Runtime:
         return self._hosts.has_host(actor) or bool(self._remote_offers.nodes(actor))
 
     def consumer_lags(self) -> list[Lag]:
-        """Returns how many messages wait for each consumer group. Complexity: O(groups + blocks)."""
+        """Returns how many messages wait for each consumer group. Complexity: O(groups + blocks of messages)."""
         return self._messages.lags()
 
     def backlogs(self) -> list[Lag]:
@@ -342,7 +342,7 @@ class Runtime:
             self._replies.forget(caller)
 
     def awaits_replies(self, caller: CallerId) -> bool:
-        """Whether a caller has calls in flight, or replies that were not taken."""
+        """Whether a caller has calls in flight, or replies that `take_outgoing` has not returned yet."""
         record = self._replies.known(caller)
         return record is not None and (bool(record.calls) or record.out is not None)
 
@@ -378,7 +378,7 @@ class Runtime:
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
     def peer_message(self, peer: str, payload: bytes) -> None:
-        """Handles a message from a peer's INVOKE channel. A malformed message emits `PeerRejected`."""
+        """Handles a batch of calls or replies from a peer. A malformed message emits `PeerRejected`."""
         try:
             message = decode(payload)
         except Malformed as error:
@@ -424,7 +424,7 @@ class Runtime:
         """Handles the replica's `Changed` event, for local and remote changes. Call it before any other input."""
         is_of_mesh, is_companion = key.system == MESH_SYSTEM, SEPARATOR in key.key
         if is_of_mesh and self.jobs.changed(key):
-            self._scheduler.companion_changed(key, touched)  # it lists the calls and dead letters of jobs too
+            self._scheduler.companion_changed(key, touched)  # the scheduler lists jobs and their dead letters too
             return
         if is_of_mesh and self._channels.changed(key, touched):
             self._scheduler.owners_changed()
@@ -433,7 +433,8 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
-            # A register in `_mesh` may have an activation, which must learn of this write below.
+            # A linearizable register in the internal system `_mesh` may have an activation (which holds its ballot),
+            # and that must learn of this write below.
             if key.type_name != OPAQUE_TYPE:
                 return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
@@ -441,12 +442,12 @@ class Runtime:
         self._in_doubt_writes.changed(key, now_ns=self._kernel.now_ns)
         if not is_of_mesh and (
             is_companion or key.type_name == OPAQUE_TYPE
-        ):  # projections and reproposals need only opaque states and their hidden entries
+        ):  # the two components below care only about opaque states and their hidden companion entries
             self._scheduler.followed_changed(key)
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
 
     def _forgotten(self, key: EntryKey) -> None:
-        """Ends an instance's timers and idle activations if this change in `_mesh` deleted the instance."""
+        """If `key` is the record of a spawned actor that has been deleted, ends its timers and idle activations."""
         if (gone := self.instances.forgotten(key)) is None:
             return
         for address in [
@@ -456,7 +457,7 @@ class Runtime:
             self._lifecycle.passivate_now(address)
 
     def answered(self, event: TicketEvent) -> None:
-        """Handles the outcome of a commit ticket. Tickets that the runtime did not issue are ignored."""
+        """Handles the outcome of a wait for the disk or a quorum. Waits that the runtime did not start are ignored."""
         self.jobs.answered(event)
         ticket, now_ns, projections = event.ticket, self._kernel.now_ns, self._scheduler.projections
         if isinstance(event, ReadAt):
@@ -513,7 +514,7 @@ class Runtime:
     def use_ballots(self, *, has_ballots: bool) -> None:
         """Sets whether all voters support Paxos ballots.
 
-        If so, an actor with an opaque state gets one before it runs.
+        If so, an actor with an opaque state gets a ballot before it runs.
         """
         state_access = self._turns.state_access
         if state_access.has_ballots is not has_ballots:
@@ -529,7 +530,7 @@ class Runtime:
         self._lifecycle.ask_again()
 
     def set_mesh_support(self, *, supports_calls: bool, supports_work: bool) -> None:
-        """Enables the durable features that all nodes support. An older node would drop the data of the others.
+        """Enables only the features that all nodes support, because an older node would drop their stored data.
 
         Args:
             supports_calls: all nodes support durable calls.
@@ -542,7 +543,7 @@ class Runtime:
             self._scheduler.owners_changed()
 
     def record_owners(self, *, is_enabled: bool) -> None:
-        """Sets whether the owners of task queues and jobs are stored. That needs `Ability.OWNERSHIP` on all nodes."""
+        """Sets whether to store which node owns each task queue and job. All nodes must support that first."""
         if self._kernel.records_owners is not is_enabled:
             self._kernel.records_owners = is_enabled
             self._scheduler.owners_changed()
@@ -583,7 +584,7 @@ class Runtime:
 
     @property
     def is_drained(self) -> bool:
-        """Whether the runtime is draining and all replies have been taken."""
+        """Whether the runtime is shutting down, and all replies have been collected for sending."""
         return self._router.is_draining and not self._replies.are_awaited
 
     # --- verbs
@@ -591,7 +592,7 @@ class Runtime:
     def seal(self) -> None:
         """Asks the replica to commit all writes that the finished turns could have seen.
 
-        Their replies wait for that.
+        The replies of these turns are sent once that commit has completed.
         """
         self._run_requested_work()
         self._replies.seal()
@@ -606,8 +607,9 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
-        # Run the workflows again, because a call that the scheduler or the jobs have just started may have ended at
-        # once. `take_outgoing` would otherwise drop the reply to that call.
+        # Run `_workflows` again, which also handles the replies to the node's own calls, because a call that the
+        # scheduler or the jobs have just started may have ended at once. `take_outgoing` would otherwise drop the reply
+        # to that call.
         self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:

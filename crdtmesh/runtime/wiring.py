@@ -1,4 +1,4 @@
-"""Wiring of a runtime: builds its parts and connects them."""
+"""Constructs the components of the actor runtime and connects them."""
 
 from collections.abc import Callable, Mapping
 

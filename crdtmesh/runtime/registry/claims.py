@@ -78,7 +78,7 @@ class Claim:
         return self.fresh_until_ns > now_ns and not self.needs_reload
 
     def changed(self) -> None:
-        """Records that another writer has changed the state. An activation with a ballot must then reload the state."""
+        """Records that another writer has changed the actor's state, which an activation with a ballot must reload."""
         self.needs_reload = self.has_ballot
 
     def wrote(self, written: bytes) -> None:

@@ -30,7 +30,7 @@ class Conflicts:
         self._known: set[Conflict] = set()
 
     def report(self, actor: ActorAddress, message: str) -> None:
-        """Emits a conflict event for the driver, with the local hosts that declare the actor."""
+        """Emits the event that notifies an actor's local hosts of a conflicting definition of that actor."""
         hosts = tuple(host for host, _ in self._hosts.declared(actor))
         self._kernel.emit(DefinitionsConflict(actor, hosts, message))
 
@@ -57,7 +57,7 @@ class Conflicts:
                 raise DefinitionConflict(message, actor=address, nodes=nodes)
 
     def find_new(self, offers: Mapping[str, Offers]) -> list[tuple[ActorAddress, str, str]]:
-        """Compares the actors that other nodes offer with the local definitions. Complexity: O(offers).
+        """Compares the actors that other nodes host with the local definitions. Complexity: O(offers).
 
         Returns (actor, node, message) for each conflict that the previous call did not find.
         """

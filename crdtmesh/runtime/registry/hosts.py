@@ -34,7 +34,7 @@ class Hosts:
         return self._by_id.get(host_id)
 
     def declare(self, definitions: Sequence[ActorDefinition]) -> None:
-        """Stores definitions, replacing earlier definitions of the same actors.
+        """Stores actor definitions, replacing earlier definitions of the same actors.
 
         At the limit, definitions that have no host are dropped first.
 
@@ -158,7 +158,7 @@ class Hosts:
                 yield address, definition.channels
 
     def offers(self) -> list[ActorOffer]:
-        """Returns what this node announces to its peers: an offer for each actor that has a host, sorted by address."""
+        """Describes each actor that has a local host, sorted by address, so that it can be announced to the peers."""
         return [
             ActorOffer(
                 address=address,
@@ -178,7 +178,7 @@ class Hosts:
 
 
 def check_types(definitions: Sequence[ActorDefinition]) -> None:
-    """Checks that the data types of the definitions exist.
+    """Checks that the CRDT types that actor definitions name for their states exist.
 
     Raises:
         RegistrationRefused: for the first definition with an unknown type.

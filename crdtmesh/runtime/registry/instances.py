@@ -24,11 +24,11 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 _TYPE: Final = "FWWRegister"
 
 POOL_SIZE: Final = 16
-"""The number of actors in a pool. Each has its own mailbox, so this many calls can run at once in the whole mesh."""
+"""The number of actors that share the calls to one POOLED actor, and so of its concurrent calls in the whole mesh."""
 
 
 class Instances:
-    """The known actors: those offered by local hosts or other nodes, and the instances of their templates."""
+    """The known actors: those that hosts on any node declare, and the instances that were spawned from them."""
 
     def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
         self._replica = replica
@@ -71,7 +71,7 @@ class Instances:
         return actor
 
     def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> None:
-        """Stores instances of templates. Addresses without a parent and known instances are skipped.
+        """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known instances.
 
         Raises:
             SpawnRefused: a template is unknown. No instance was stored.
@@ -89,7 +89,7 @@ class Instances:
             self.remember(address, wall_ms=wall_ms)
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
-        """Replaces a parent that is itself an instance by its template. The Spring Boot SDK sends such parents."""
+        """Replaces an instance's parent by that parent's template if it is an instance too (Spring Boot SDK)."""
         parent = ActorAddress(instance.system, instance.parent)
         if self.is_template(parent):
             return instance
@@ -104,22 +104,22 @@ class Instances:
         return None if offer is None else offer.kind
 
     def has_state(self, address: ActorAddress) -> bool:
-        """Whether an actor has a state, by its local definition or else by another node's announcement."""
+        """Whether an actor has a state, according to a local host's definition or else to another node's."""
         named = declared_as(address)
         offer = self.hosts.definition(named) or self.remote_offers.offer(named)
         return offer is not None and offer.state is not StateKind.NONE
 
     def is_template(self, address: ActorAddress) -> bool:
-        """Returns True if the actor can be a parent, which holds for every known actor.
+        """Returns True if instances can be spawned from the actor, which holds for every known actor.
 
         Spawn accepts any kind of actor as a parent, and SDKs of its first protocol declare their templates as NAMED.
         """
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """Describes, for a message, a different actor that has the same name as this instance; "" if there is none.
+        """Describes, for an error text, another actor with the same name as this spawned instance; "" if none.
 
-        A call that omits the instance's parent reaches that other actor.
+        A call that omits the instance's template reaches that other actor.
         """
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
@@ -137,7 +137,7 @@ class Instances:
             self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
 
     def forget(self, instance: ActorAddress, *, wall_ms: int) -> bool:
-        """Removes the record of a spawned instance. Returns True if there was a record.
+        """Removes the replicated record of which template an instance belongs to. Returns True if there was one.
 
         Raises:
             ReplicationError: nothing was changed.
@@ -149,7 +149,7 @@ class Instances:
         return True
 
     def remembered(self, key: EntryKey) -> ActorAddress | None:
-        """Returns the instance whose spawn an entry of `_mesh` records; None for a cleared or unrelated entry."""
+        """Returns the spawned actor that an entry of the internal system `_mesh` records; None if it records none."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
@@ -157,7 +157,7 @@ class Instances:
         return None if template is None else ActorAddress(system, name, template)
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
-        """Returns (system, name) if an entry of `_mesh` is the cleared record of a spawned instance; otherwise None."""
+        """Returns (system, name) if `key` is the record of a spawned actor that has been deleted; otherwise None."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)

@@ -30,23 +30,23 @@ class Need(enum.Enum):
     """
 
     PLACE = enum.auto()
-    """Choose a new host or peer for a turn that lost its target before it was dispatched."""
+    """Choose a new host or peer for a call whose previous host or peer became unavailable before it was sent."""
     LATER = enum.auto()
-    """Store a delayed call, given as a turn, until it is due."""
+    """Store a delayed call until it is due. Takes its `Turn`."""
     SUBMIT = enum.auto()
-    """Store a job, given as the turn that submits it. A job is a durable call whose result is stored."""
+    """Store a job: a durable call whose result is stored too. Takes the `Turn` that submits it."""
     COMMAND = enum.auto()
     """Execute a turn that is a command between nodes (`node_commands`), not a call of an action."""
     CONFIRM = enum.auto()
     """Take a new ballot for the entry with the given key, and have a majority confirm its value."""
     UNROUTE = enum.auto()
-    """Cancel the pipe or forward that a turn may have in flight, because the turn's caller has stopped waiting."""
+    """Cancel the call to which a turn has delegated its reply (a pipe or forward), because the caller has gone."""
     RIGHTS = enum.auto()
     """Retry an update later. It needs a share of a bounded counter that this node held before it restarted."""
     EVENTS_LOST = enum.auto()
     """Record which projections will miss history events that are about to be deleted. Takes an `EventsLost`."""
     VIEW = enum.auto()
-    """Answer a turn that calls a projection's SQL view, from this node's copy of the rows."""
+    """Answer a call that queries a projection's SQL view, from this node's copy of the view's table."""
     ACTIVATED = enum.auto()
     """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 
@@ -59,16 +59,16 @@ class Kernel:
         replica: the replicated state.
 
     Attributes:
-        now_ns, wall_ms: monotonic and wall-clock time, as last reported by the driver.
+        now_ns, wall_ms: monotonic and wall-clock time, as last reported by the node's engine.
         live: the turns that have not ended, by number.
         timers: the timers of all components. The deadlines of turns are tracked separately.
-        events: the events for the driver, in order.
+        events: the events for the node's engine, in order.
         callbacks: the callbacks for each `Need`, in the order in which they are called.
         awaited_rights: bounded counters of which this node held a share (its rights) before it restarted, and has not
             reclaimed that share yet.
-        view_tables: the projections for which this node's contracts declare views.
+        view_tables: the table of each projection for which a protobuf contract on this node declares SQL views.
         name_of: returns the display name of a turn's caller.
-        lease: says which durable work this node may start.
+        lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         is_missing: returns True if a majority has no link to the given node. Only then may that node's work be taken
             over (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
@@ -102,16 +102,16 @@ class Kernel:
         return self.replica.lease.clock.median_ms(self.now_ns, self.wall_ms)
 
     def awaits_rights(self, address: ActorAddress) -> bool:
-        """Whether an actor's state is a bounded counter whose rights this node has yet to reclaim after a restart."""
+        """Whether an actor's state is a bounded counter whose share this node has yet to reclaim after a restart."""
         awaited = self.awaited_rights
         return bool(awaited) and EntryKey(address.system, state_key(address), BOUNDED_COUNTER.name) in awaited
 
     def emit(self, event: Event) -> None:
-        """Queues an event for the driver."""
+        """Queues an event for the node's engine, which collects it with `Runtime.take_events`."""
         self.events.append(event)
 
     def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
-        """Passes `subject` to each callback that `wiring` has registered for `need`, synchronously."""
+        """Synchronously calls the components that are registered for a kind of request (`need`), with `subject`."""
         for take in self.callbacks[need]:
             take(subject, now_ns)
 

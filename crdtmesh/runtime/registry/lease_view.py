@@ -18,13 +18,13 @@ The wait is needed because, just after a partition heals, the node's member list
 
 
 class LeaseView:
-    """Says whether this node is in contact with a majority of the voters, and so which durable work it may start.
+    """Says whether this node is in contact with a majority of the voters, and so which stored tasks it may start.
 
     Args:
         now_ns: returns the monotonic time.
 
     Attributes:
-        listeners: called when `state` has changed or a catch-up has progressed.
+        listeners: called when `state` has changed, or this node has made progress in fetching its peers' writes.
     """
 
     def __init__(self, lease: Lease, node: str, now_ns: Callable[[], int]) -> None:
@@ -36,7 +36,7 @@ class LeaseView:
 
     @property
     def state(self) -> LeaseState:
-        """The state of the lease, which decides what durable work may start.
+        """The state of this node's lease from a majority, which decides which stored calls and jobs it may start.
 
         The lease is renewed only on demand, and reading this property requests renewals for the next minute.
         """
@@ -46,19 +46,20 @@ class LeaseView:
 
     @property
     def is_current(self) -> bool:
-        """Whether a majority has answered recently, and this node has caught up with a majority."""
+        """Whether a majority of the voters has answered recently, and this node has fetched their writes."""
         return self.state is LeaseState.CURRENT
 
     @property
     def is_survivor(self) -> bool:
-        """Whether this node is one of exactly two voters, and the other has been unreachable for the grace period."""
+        """Whether this node is one of exactly two voters, and the other has been unreachable for a grace period."""
         return self.state is LeaseState.SURVIVOR
 
     @property
     def may_run_own_work(self) -> bool:
-        """Whether this node may run the tasks that were submitted at it.
+        """Whether this node may run the durable calls and jobs that were submitted at it.
 
-        That is so if it is in contact with a majority, or has been without a majority for the whole grace period.
+        That is so if it is in contact with a majority, or has been without a majority for so long that it has stopped
+        waiting for one.
         """
         return self.state is not LeaseState.WAITING
 
@@ -115,7 +116,7 @@ class LeaseView:
         return self._lease.has_caught_up_with(round_number, peers)
 
     def notify(self) -> None:
-        """Calls the listeners if the lease has changed since the last call."""
+        """Calls `listeners` if the state of this node's lease has changed since the last call."""
         if self._version != self._lease.version:
             self._version = self._lease.version
             for listener in self.listeners:

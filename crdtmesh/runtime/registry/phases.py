@@ -30,7 +30,7 @@ from typing import Final
 
 
 class TurnPhase(enum.Enum):
-    """The progress of a call; see the module's first table."""
+    """The progress of a call: queued, running at a host or peer, a deferred read, awaiting its commit, or done."""
 
     QUEUED = enum.auto()
     DISPATCHED = enum.auto()
@@ -40,7 +40,7 @@ class TurnPhase(enum.Enum):
 
 
 class TurnKind(enum.IntEnum):
-    """Who executes a turn, and how. `Turns` has one start function for each kind."""
+    """What an item in an actor's mailbox requests, which decides whether a host or the node executes it."""
 
     HANDLER = enum.auto()
     """A call of a handler at a host."""
@@ -50,17 +50,17 @@ class TurnKind(enum.IntEnum):
     Nobody waits for its reply, and any further calls that the handler requests are ignored.
     """
     READ = enum.auto()
-    """A built-in read action, which the node answers."""
+    """A built-in read action such as `get`, which the node answers with the state, without calling the host."""
     UPDATE = enum.auto()
-    """An update through the state API. The node applies it in mailbox order."""
+    """A direct update of the state (`State.Update`), without a handler. The node applies it in mailbox order."""
     STOP = enum.auto()
     """A request to passivate the actor. The node handles it in mailbox order."""
     RESTORE = enum.auto()
-    """A request to replace the state by a revision and passivate the actor. The node handles it in mailbox order."""
+    """A request to reset the state to a saved revision and passivate the actor. It is handled in mailbox order."""
 
 
 class Phase(enum.Enum):
-    """The life cycle phase of an activation; see the module's second table."""
+    """The phase of an activation: not in memory, loading its state, running, or finishing its last turns."""
 
     COLD = enum.auto()
     LOADING = enum.auto()
@@ -76,7 +76,7 @@ class LifecycleEvent(enum.Enum):
     LOADED = enum.auto()
     """The state has been loaded."""
     REDEFINED = enum.auto()
-    """The activation must end, because its owner, host or definition changed, or the actor was stopped."""
+    """The activation must end, because its node, host or definition changed, or the actor was stopped."""
     IDLE = enum.auto()
     """The actor has had no call for its deactivation timeout."""
     DRAINED = enum.auto()
@@ -94,16 +94,16 @@ class TimedTask(enum.IntEnum):
     RETRY = enum.auto()
     """Tries again to find a host or peer for the calls that have none."""
     RESUME = enum.auto()
-    """Requests ballots for activations whose contention backoff has ended, and retries updates that wait for one."""
+    """Requests new ballots for preempted activations after their backoff, and retries updates that need a ballot."""
     MOVE = enum.auto()
-    """Ends activations that another node now owns."""
+    """Ends the activations of actors that should now run on another node."""
     PASSIVATE = enum.auto()
     DECIDE = enum.auto()
     """Asks a majority again about writes whose outcome is still unknown (`turns.in_doubt_writes`)."""
     SCHEDULE = enum.auto()
     """Starts the timer calls and delayed calls that are due."""
     JOBS = enum.auto()
-    """Runs the job work that is due, such as storing progress."""
+    """Does the bookkeeping for jobs that is due, such as storing their progress."""
     PUBLISH = enum.auto()
     """Publishes the durable messages that were held back until this node had learned the subscriptions."""
     REPEAT = enum.auto()

@@ -27,7 +27,7 @@ class Site(enum.Enum):
 
 
 class Place(NamedTuple):
-    """The target of a call. For PEER, `peer` is the target node; for NOWHERE, the unreachable owner, if any."""
+    """Where a call runs. `peer` is the node that should run it: set for PEER, and for NOWHERE if that node is known."""
 
     site: Site
     peer: str = ""
@@ -38,7 +38,7 @@ NOWHERE = Place(Site.NOWHERE)
 
 
 class Placement:
-    """Computes placement from the point of view of one node.
+    """Chooses the node that runs each actor, by rendezvous hashing over the nodes that this node sees as live.
 
     Args:
         key: the mesh's hash key, at most 64 bytes. Nodes with different keys would choose different owners.
@@ -66,8 +66,8 @@ class Placement:
             address: the actor.
             state: the kind of its state.
             is_available: another node may serve the opaque state while its owner is unreachable.
-            has_local_host: a host on this node offers the actor.
-            offering: the other live nodes that offer the actor.
+            has_local_host: a host on this node can run the actor.
+            offering: the other live nodes that have a host for the actor.
             reachable: the peers to which a link is up.
 
         Returns:
@@ -93,7 +93,7 @@ class Placement:
         return NOWHERE if first is None else Place(Site.PEER, first)
 
     def winner(self, address: ActorAddress, nodes: Iterable[str]) -> str:
-        """Returns the node that wins the hash for an address; empty if there are no nodes."""
+        """Returns the node that rendezvous hashing picks for an address; empty if there are no nodes."""
         return owner(address, nodes, self._key) or ""
 
     def owns(self, address: ActorAddress, offering: Sequence[str]) -> bool:

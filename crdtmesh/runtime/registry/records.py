@@ -36,7 +36,7 @@ CallTuple = tuple[int, ActorAddress, str, str, bytes, int, CallExtra | None]
 """The fields of `messages.Call`."""
 
 STALE: Final = -1
-"""A version number that no entry ever has. It marks a host's copy of a state as outdated or unknown."""
+"""A version number that no state ever has. It marks a host's cached copy of a state as outdated or unknown."""
 
 # The most changed elements that are tracked in order to update a host's copy of a state incrementally. Beyond this,
 # sending the whole state costs about as much.
@@ -47,11 +47,11 @@ class Caller:
     """A party that makes calls and waits for the replies: a client connection, a peer, or this node itself.
 
     Attributes:
-        id: the number that the edge assigned; None for a peer and for this node.
+        id: the number that the API server assigned; None for a peer and for this node.
         peer: the name of the peer; None for other callers.
         is_node: the caller is this node itself (`messaging.workflow_runner`).
         calls: the calls that it waits for, by its own call ids.
-        out: replies that the driver has not collected yet.
+        out: replies that have not been collected for sending yet.
     """
 
     __slots__ = ("calls", "id", "is_node", "out", "peer")
@@ -75,17 +75,18 @@ class Turn:
         activation: the local activation at which it runs or waits, if any.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
-        is_void: the host's result will be discarded, because the turn saw changes that the node has refused.
+        is_void: the host's result will be discarded, because the turn ran on top of an earlier turn that the node
+            rejected.
         has_written: it changed the state. The change is not necessarily committed yet.
-        type_url, payload, failure: the reply, while it is held.
+        type_url, payload, failure: the reply, while it waits for the commit.
         update: the update of an UPDATE turn; None otherwise.
         operation_id: the id by which retries are deduplicated; empty if there is none.
         node: the node that the caller chose; empty if any node may run it.
         write_level: the consistency level that the call requests; None for the actor's default.
         run: the replication events that its reply waits for; None if there are none.
-        workflow: the effects that its result requests. They start when the reply may be sent.
+        workflow: the further calls and the broadcast that its result requests. They start when the reply may be sent.
         tried: the peers that declined the call without running it.
-        place_until_ns: until when it may wait for a target; 0 if it has not had to wait.
+        place_until_ns: until when it may wait for a host or peer that can run it; 0 if it has not had to wait.
         stamp: the ballot and number of the latest write that its reply depends on; empty if there is none.
         read_check_ns: for a read-only turn, when a majority was asked to confirm the state; 0 if it was not asked.
         ballots: for a multi-entry UPDATE, the ballot under which it wrote each opaque state.
@@ -141,7 +142,7 @@ class Turn:
 
     @property
     def is_read_only_call(self) -> bool:
-        """Whether the turn wrote nothing, has no operation id, and asked a majority to confirm the state it read."""
+        """Whether the call only read the state (and asked a majority to confirm it), and has no operation id."""
         return self.read_check_ns > 0 and not self.operation_id
 
     @property
@@ -168,14 +169,15 @@ class Activation:
         mailbox: the turns that have not started, in order.
         in_flight: the turns at the host and the reads that are pending after them, in order.
         view: the snapshot of the state on which the turns in flight run; None while there are none.
-        copy_version: the entry version that the host's copy equals while no turn is in flight, or STALE.
+        copy_version: the entry version that the host's cached copy of the state equals while no turn is in flight, or
+            STALE.
         seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
-        resolves: the actor has a `resolve` action, which receives the losing siblings of its opaque state.
+        resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
-        resolved_version: the entry version that was last checked for losing siblings.
+        resolved_version: the entry version that was last checked for such values.
         write_level: the default consistency level of its writes; None for the local disk.
         unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
         asks_majority: its state is opaque, and must be loaded from a majority.
@@ -184,10 +186,11 @@ class Activation:
         archive: the progress of archiving its history events; None until it writes a history.
         offsets: for a projection, the progress of moving its offsets out of the state.
         rows: for a projection, the progress of moving its view rows out of the state.
-        latest: the version, opaque state and lineage after the last turn, cached for the next turn.
+        latest: the version, opaque state and its embedded metadata (`Lineage`) after the last turn, cached for the next
+            turn.
         late_answers: results that arrived from the host after the last majority confirmation had expired. They are
             applied after a new confirmation.
-        revised_ms: the earliest wall-clock time for the next revision.
+        revised_ms: the earliest wall-clock time at which the state may next be saved as a revision.
         memory: the opaque state of an actor that has no stored state. It is lost when the activation ends.
         used_ns: when it last received or finished a call.
     """
@@ -258,11 +261,11 @@ class Activation:
         self.used_ns = now_ns
 
     def transition(self, event: LifecycleEvent) -> None:
-        """Applies a life cycle event. An illegal transition is a bug, and raises KeyError."""
+        """Moves the activation to its next phase. An illegal transition is a bug, and raises KeyError."""
         self.phase = TRANSITIONS[self.phase, event]
 
     def forget_copy(self) -> None:
-        """Marks the host's copy as invalid, so that the whole state is sent before the next turn."""
+        """Marks the host's cached state as invalid, so that the whole state is sent before the next turn."""
         self.copy_version = STALE
         self.touched = None
 
@@ -283,14 +286,14 @@ class Activation:
     def account_own(self, version: int) -> None:
         """Records that one of this activation's own turns changed the state.
 
-        The host's copy already has that change.
+        The host's cached copy of the state already has that change.
         """
         if version > self.seen_version + 1:
             self.touched = None
         self.seen_version = version
 
     def record_copy(self, version: int) -> None:
-        """Records that the host's copy is being updated to this version of the entry."""
+        """Records that the host's cached copy of the state is being updated to this version."""
         self.copy_version = self.seen_version = version
         self.touched = set()
 
@@ -306,9 +309,10 @@ class Activation:
 
     @property
     def to_confirm(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
-        """The history events, projection offsets and view rows that the activation's latest write contains.
+        """The history events, projection offsets and view rows that the latest write embedded in the actor's state.
 
-        Call `confirm` on each item once a majority has that write. Only confirmed data may be moved out of the state.
+        Call `confirm` on each item once a majority has that write. Only then may that data be moved from the state's
+        value to entries of its own.
         """
         if self.offsets is None and self.rows is None:
             return () if self.archive is None else (self.archive.latest,)
@@ -338,13 +342,13 @@ class Host:
     """A connected host: a process that runs the handlers of actors.
 
     Attributes:
-        id: the number that the edge assigned to its stream.
+        id: the number that the API server assigned to its stream.
         definitions: the actors that it declares, in the order of declaration.
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
         concurrent: the temporary activations of concurrent turns, by actor and action (`Turns.dispatch_concurrent`).
         blocked: the activations that wait until `turn_count` is below its limit.
-        out: the output for this host that the driver has not collected yet.
+        out: the turns and state updates for this host that have not been collected for sending yet.
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only
             one turn per actor at a time.
         window_max: the most turns of one actor that it may have in flight.

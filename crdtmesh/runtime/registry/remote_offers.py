@@ -1,4 +1,4 @@
-"""The actors that other live nodes offer, and "did you mean" suggestions for unknown names.
+"""The actors that other live nodes can run (their *offers*), and "did you mean" suggestions for unknown names.
 
 The node reads the offers from the replicated system `_mesh`, and passes on only those of live members.
 """
@@ -19,7 +19,7 @@ NAMES_COMPARED_MAX: Final = 512
 
 
 class RemoteOffers:
-    """Actors offered by other nodes.
+    """The actors that other nodes have announced that they can run (their *offers*).
 
     Attributes:
         read_only: live nodes whose disk has failed. They offer no actors and cannot complete any work.
@@ -51,7 +51,7 @@ class RemoteOffers:
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
-        """Returns the sorted names of the other live nodes that offer an actor or, for an instance, its template."""
+        """Returns the sorted names of the other live nodes that host an actor or, for an instance, its template."""
         return self._nodes.get(declared_as(address), ())
 
     def by_node(self, address: ActorAddress) -> Mapping[str, ActorOffer]:
@@ -59,11 +59,11 @@ class RemoteOffers:
         return self._by_actor.get(declared_as(address), {})
 
     def consumers(self, actor: ActorAddress, action: str) -> list[tuple[str, int]]:
-        """Returns (node, host) for each remote host that shares the messages of an actor's action."""
+        """Returns (node, host) for each remote host that takes a share of the messages for a subscriber's action."""
         return self._consumers.get((actor, action), [])
 
     def actions(self, actor: ActorAddress) -> list[tuple[str, ...]]:
-        """Returns one list of an actor's actions for each node that offers it. The lists differ during a deployment."""
+        """Returns one list of an actor's actions for each node that hosts it. The lists differ during a deployment."""
         offers = [offer for node in self.nodes(actor) for offer in self._by_node[node]]
         return [offer.actions for offer in offers if offer.address == actor]
 
@@ -91,7 +91,7 @@ class RemoteOffers:
         return (address.name for address in self._offers if address.system == system)
 
     def systems(self) -> Iterable[str]:
-        """Yields the system name of each actor that another node offers, with duplicates."""
+        """Yields the system name of each actor that another node hosts, with duplicates."""
         return (address.system for address in self._offers)
 
 

@@ -1,4 +1,4 @@
-"""Assigns CRDT types to actors by name pattern, for released SDKs that have no field to declare a type."""
+"""Assigns CRDT types to actors by name pattern, for Spawn's SDKs, which have no field to declare a type."""
 
 import re
 from collections.abc import Sequence

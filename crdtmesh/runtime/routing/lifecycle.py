@@ -34,8 +34,9 @@ MS_NS: Final = 1_000_000
 # actors, and lasting pressure evicts more with each call.
 EVICTION_DIVISOR: Final = 10
 
-# The most activations whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node
-# that offers the actor, so this takes 10 ms in a mesh of ten nodes.
+# After a membership change, each activation is checked for whether it must move to another node. This many are checked
+# per loop iteration. A check costs one hash of about 1 µs for each node that hosts the actor, so this takes 10 ms in a
+# mesh of ten nodes.
 SLICE: Final = 1_000
 
 # The search for an idle activation to evict gives up after it has met this many busy ones. The node then counts as
@@ -147,7 +148,7 @@ class Lifecycle:
         self._kernel.timers.arm_by(TimedTask.PASSIVATE, activation.idle_deadline_ns)
 
     def activate_eagerly(self, definition: ActorDefinition, *, now_ns: int) -> None:
-        """Activates an eager actor at its registration, if this node should run it."""
+        """Activates an actor that is declared to start at registration (`is_eager`), if this node should run it."""
         address = definition.address
         is_wanted = definition.is_eager and definition.is_stateful and not definition.has_instances
         if not is_wanted or address in self.activations:
@@ -160,7 +161,7 @@ class Lifecycle:
             self.activate(host.definition(address), host, now_ns=now_ns)
 
     def _remember(self, instance: ActorAddress) -> None:
-        """Stores an instance's template, so that future calls can omit the parent."""
+        """Stores which template an instance was spawned from, so that future calls need only the instance's name."""
         try:
             self._instances.remember(instance, wall_ms=self._kernel.wall_ms)
         except ReplicationError:
@@ -168,7 +169,7 @@ class Lifecycle:
             return
 
     def resume(self, *, now_ns: int) -> None:
-        """Retries the updates that wait for a ballot, and requests ballots for activations whose backoff has ended."""
+        """Retries updates that wait for a ballot, and requests ballots for preempted activations after a backoff."""
         state_access = self._turns.state_access
         turns, state_access.displaced = state_access.displaced, []
         self._place_again(turns, now_ns)
@@ -177,7 +178,7 @@ class Lifecycle:
                 state_access.ask(activation, now_ns=now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Resumes an activation after a load. If the load failed with a `problem`, fails the waiting calls instead."""
+        """Resumes an activation whose state was read from a majority. If that failed (`problem`), fails its calls."""
         if activation.phase is Phase.COLD:
             return
         if problem is None and now_ns - activation.claim.asked_ns > LOAD_TIMEOUT_NS:
@@ -221,19 +222,19 @@ class Lifecycle:
             self._move(activation, now_ns)
 
     def host_leaving(self, host: Host, *, now_ns: int) -> None:
-        """Drains the activations of a host that is shutting down. Their queued calls are placed again."""
+        """Drains the activations of a host that is shutting down. Their queued calls are routed again."""
         for activation in list(host.activations.values()):
             self._move(activation, now_ns)
 
     def _move(self, activation: Activation, now_ns: int) -> None:
-        """Ends an activation once its turns in flight have finished. Its queued calls are then placed again."""
+        """Ends an activation once its turns in flight have finished. Its queued calls are then routed again."""
         activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)
             self.settle_drained(now_ns=now_ns)
 
     def owners_changed(self) -> None:
-        """Schedules a check of which activations now belong to another node, after the nodes' hosted actors changed.
+        """Schedules a check of which activations must move to another node, after hosts or nodes came or went.
 
         Activations with a CRDT state are exempt, because they may run on any node.
         """
@@ -246,13 +247,13 @@ class Lifecycle:
             self._kernel.timers.arm(TimedTask.MOVE, 0)
 
     def ask_again(self) -> None:
-        """Expires all majority confirmations, so that activations reload their opaque state before their next turn."""
+        """Makes each activation that loads its state from a majority do so again before its next turn."""
         for activation in self.by_key.values():
             if activation.asks_majority:
                 activation.claim.fresh_until_ns = activation.claim.seen_until_ns = 0
 
     def move(self, *, now_ns: int) -> None:
-        """Checks the next `SLICE` activations, and drains each one that another node now owns."""
+        """Checks the next batch of `SLICE` activations, and drains each one that should now run on another node."""
         suspects = self._suspects
         for _ in range(min(SLICE, len(suspects))):
             activation = suspects.popleft()
@@ -262,7 +263,7 @@ class Lifecycle:
                 self._move(activation, now_ns)
 
     def settle_drained(self, *, now_ns: int) -> None:
-        """Ends the draining activations that have no turn in flight, and places their queued calls again."""
+        """Ends the draining activations that have no turn in flight, and routes their queued calls again."""
         drained = self._turns.drained
         while drained:
             activation = drained.pop()
@@ -275,7 +276,7 @@ class Lifecycle:
     # --- end
 
     def host_lost(self, host: Host, *, now_ns: int) -> None:
-        """Handles a disconnected host: its turns in flight fail with `host_lost`, and queued calls are placed again."""
+        """Handles a disconnected host: its turns in flight fail with `host_lost`, and queued calls are routed again."""
         waiting: list[Turn] = []
         concurrent = [activation for group in host.concurrent.values() for activation in group]
         for activation in [*host.activations.values(), *concurrent]:
@@ -326,7 +327,7 @@ class Lifecycle:
             self._place_again(waiting, now_ns)
 
     def _place_again(self, turns: Iterable[Turn], now_ns: int) -> None:
-        """Asks the router to choose new targets for calls that were not dispatched yet."""
+        """Asks the router to choose a new host or peer for calls that were not dispatched yet."""
         for turn in turns:
             self._kernel.delegate(Need.PLACE, turn, now_ns)
 
@@ -349,7 +350,7 @@ class Lifecycle:
         self._turns.columns(host).released.append(address)
 
     def _deactivate_concurrent(self, activation: Activation) -> None:
-        """Removes the temporary activation of a concurrent turn, and starts the next turn that waits for a slot."""
+        """Removes the temporary activation in which one concurrent call ran, and starts the actor's next call."""
         address, host = activation.definition.address, activation.host
         for kind in [kind for kind, group in host.concurrent.items() if activation in group]:
             host.concurrent[kind].remove(activation)
@@ -420,7 +421,7 @@ class Lifecycle:
             heapify(idle)
 
     def next_move_ns(self) -> int | None:
-        """Returns when `move` should be called; None if no check is pending."""
+        """Returns when `move` should next check for activations that belong on another node, or None."""
         return 0 if self._suspects else None
 
     def next_idle_ns(self) -> int | None:

@@ -43,13 +43,14 @@ METADATA_MAX: Final = 128
 
 NUMBER_MAX: Final = 1 << 63
 
-# The decoder accepts a call's hop count (its pipes and forwards so far) only below this number. It is far above the
-# workflow's own hop limit, so that a call with too many hops fails alone, instead of making its whole batch malformed.
+# The decoder accepts a call's hop count (how often actors have passed it on) only below this number. It is far above
+# the runtime's own hop limit, so that a call with too many hops fails alone, instead of making its whole batch
+# malformed.
 HOPS_END: Final = 256
 
 
 class Malformed(Exception):
-    """The bytes are not a valid message of this version. `args[0]` gives the reason."""
+    """The bytes from a peer are not a batch of calls or replies in this format version. `args[0]` gives the reason."""
 
 
 class Calls(NamedTuple):

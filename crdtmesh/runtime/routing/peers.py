@@ -55,7 +55,7 @@ class PeerCalls:
         self.reachable: dict[str, Peer] = {}
 
     def peer(self, name: str) -> Peer:
-        """Returns a peer's record, creating it if needed. Names come from links, so only admitted nodes get records."""
+        """Returns a peer's record, creating it if needed. Only nodes with a link get one, which bounds their number."""
         peer = self._peers.get(name)
         if peer is None:
             peer = self._peers[name] = Peer(name)
@@ -86,7 +86,7 @@ class PeerCalls:
         return peer.caller, [turn for turn in peer.unsent if turn.phase is TurnPhase.QUEUED]
 
     def route(self, turn: Turn, peer: Peer) -> None:
-        """Queues a call for the next `take_calls`. Fails the call if the queue is full or the call is too large."""
+        """Queues a call to be sent to a peer. Fails the call if the queue is full or the call is too large."""
         if len(peer.sent) + len(peer.unsent) >= self._calls_max:
             message = f"{self._calls_max} calls wait for {peer.name} (peer_calls_max); call later"
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
@@ -138,7 +138,7 @@ class PeerCalls:
         """Handles a peer's replies. Late replies, whose calls are no longer in flight, are ignored.
 
         Returns:
-            The calls that the peer declined without running them. They must be placed again.
+            The calls that the peer declined without running them. They must be routed again.
         """
         moved = []
         for number, type_url, payload in message.replies:
@@ -207,7 +207,7 @@ def _call_messages(peer: str, batch: list[Turn], now_ns: int) -> list[ToPeer]:
 
 
 def _batches(turns: Iterable[Turn]) -> Iterable[list[Turn]]:
-    """Splits calls into batches. A call above the soft limit is sent alone, so its rejection affects no other call."""
+    """Splits calls into batches. A call above `MESSAGE_BYTES_SOFT` is sent alone, so that it can fail alone."""
     batch: list[Turn] = []
     size = 0
     for turn in turns:

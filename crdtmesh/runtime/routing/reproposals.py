@@ -40,7 +40,7 @@ class Reproposals:
         self._due_ns: dict[EntryKey, int] = {}
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """If a changed register holds a losing write without a ballot, schedules its repetition under a ballot.
+        """If a linearizable register got a write without a ballot, which would lose, schedules it to be repeated.
 
         Complexity: O(1), unless the register has concurrent values.
         """
@@ -54,7 +54,7 @@ class Reproposals:
             self._kernel.timers.arm_by(TimedTask.REPEAT, due_ns)
 
     def tick(self, *, now_ns: int) -> None:
-        """Starts the reproposals that are due. Each is retried until the entry has no write without a ballot left."""
+        """Repeats, under a ballot, the writes that reached a linearizable register without one, until that succeeds."""
         for key in [key for key, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             entry = self._replica.written(key)
             if entry is None or write_without_ballot(entry.store) is None:
@@ -69,5 +69,5 @@ class Reproposals:
             self._router.place_update(turn, turn.update, now_ns=now_ns)
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` should be called; None if no reproposal is pending."""
+        """Returns when `tick` should be called; None if no write is waiting to be repeated under a ballot."""
         return min(self._due_ns.values(), default=None)

@@ -44,7 +44,7 @@ from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
 
-# The metadata keys that the node itself validates and interprets on admission.
+# The keys of a call's metadata that the node itself validates and interprets when the call arrives.
 _TERMS: Final = frozenset({WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA})
 
 # Size of the cache of "unknown actor" messages, of at most 1 kB each. With the cache, a client that calls a wrong name
@@ -55,7 +55,7 @@ _RIGHTS_AWAITED: Final = "this node is about to take back rights of the counter 
 
 
 class Router:
-    """Admits calls, places them, and fails them when their deadline passes.
+    """Accepts calls, routes each to a local host or a peer, and fails them when their deadline passes.
 
     Attributes:
         awaits_host: the node is starting its own host, which may declare actors that are still unknown.
@@ -94,7 +94,7 @@ class Router:
     # --- in
 
     def take(self, caller: Caller, calls: Iterable[CallTuple], *, now_ns: int) -> None:
-        """Admits and places a caller's calls, in order."""
+        """Accepts a caller's calls and routes each to a local host or a peer, in order."""
         activations = self._lifecycle.activations
         for call in calls:
             turn = self.admit(caller, call, now_ns=now_ns)
@@ -108,7 +108,7 @@ class Router:
                 self._place(turn, now_ns)
 
     def admit(self, caller: Caller, call: CallTuple, *, now_ns: int) -> Turn | None:
-        """Creates the turn for a call. Returns None if the call was refused."""
+        """Checks a new call against the node's limits, and creates its `Turn`. Returns None if it was refused."""
         options = self._options
         call_id = call[0]
         is_refused = self.is_draining and not caller.is_node
@@ -168,7 +168,7 @@ class Router:
     def take_update(
         self, caller: Caller, number: int, update: Update, *, outbox_calls: tuple[DurableCall, ...] = (), now_ns: int
     ) -> None:
-        """Admits and places an update.
+        """Accepts a direct update of a state, which runs no handler, and queues or applies it.
 
         `outbox_calls` are written atomically with a linearizable register's new value.
         """
@@ -180,7 +180,7 @@ class Router:
             self.place_update(turn, update, now_ns=now_ns)
 
     def place_update(self, turn: Turn, update: Update, *, now_ns: int) -> None:
-        """Queues a state API update in the mailbox of its entry's activation. Without one, applies it at once."""
+        """Queues a direct update of a state in its actor's mailbox, or applies it at once if it needs no activation."""
         activation = self._lifecycle.by_key.get(update.key)
         for other, _ in update.others:
             busy = self._lifecycle.by_key.get(other)
@@ -197,8 +197,8 @@ class Router:
                 return
             agreed.append(own)
         if agreed:
-            # Every entry of the update needs an activation that has its ballot. Queue the update at one that is still
-            # loading; it is placed again after each load until all are ready.
+            # Each entry that is written under a ballot needs an activation that holds that ballot. Queue the update at
+            # an activation that is still loading; it returns here after each load until all are ready.
             activation = next((own for own in agreed if not own.is_ready(now_ns)), agreed[0])
         if activation is None:
             self._turns.state_access.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -206,7 +206,7 @@ class Router:
             self.enqueue(activation, turn, now_ns=now_ns)
 
     def _defers_to_owner(self, turn: Turn, *, needs_ballot: bool) -> bool:
-        """Forwards a reader's request to confirm an opaque state to the actor's owner.
+        """Forwards a reader's request that a majority confirm an actor's state to the node that runs the actor.
 
         Returns False if this node must serve the request itself.
 
@@ -249,7 +249,7 @@ class Router:
     # --- placement
 
     def _place(self, turn: Turn, now_ns: int) -> None:
-        """Chooses a turn's target, and queues the turn there. If there is no target, the turn waits or fails."""
+        """Chooses the host or peer that runs a turn, and queues it there. If there is none, the turn waits or fails."""
         if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
             self._kernel.delegate(Need.COMMAND, turn, now_ns)
             return
@@ -285,7 +285,7 @@ class Router:
                     self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
-        """Places a message that is addressed to one host (`messaging.consumers`). Returns False for other calls."""
+        """Routes a topic's message that is addressed to one host of its subscriber. Returns False for other calls."""
         address, extra = turn.call[1], turn.call[6]
         number = None if extra is None else extra.metadata.get(CONSUMER_METADATA)
         if number is None or self._instances.has_state(address):
@@ -310,7 +310,8 @@ class Router:
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
         """Handles a turn that must not be sent to a host or peer now, and returns True for such a turn.
 
-        Such a turn calls a view, has to wait for the node's own host to connect, or is refused by `refuses_unknown`.
+        Such a turn queries a projection's SQL view, has to wait until the host that the node starts has connected, or
+        is invalid (`refuses_unknown`).
         """
         if self._kernel.view_tables and self._is_view(turn, address):
             self._kernel.delegate(Need.VIEW, turn, now_ns)
@@ -329,7 +330,7 @@ class Router:
         return offer is None or turn.call[2] not in offer.actions
 
     def _is_known(self, address: ActorAddress) -> bool:
-        """Returns True if a live peer offers the actor, or a local host declares or once declared it."""
+        """Returns True if a live peer hosts the actor, or a local host declares or once declared it."""
         return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
 
     def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
@@ -355,7 +356,7 @@ class Router:
         if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
             self._turns.state_access.refuse_id(
                 turn
-            )  # check here, because a peer cannot tell that it came from a client
+            )  # check here, because a peer cannot tell that the call came from a client
             return True
         return False
 
@@ -385,13 +386,13 @@ class Router:
         return True
 
     def owns(self, address: ActorAddress) -> bool:
-        """Whether this node has a host for an actor and is its owner."""
+        """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
 
     def _where(self, turn: Turn, definition: ActorDefinition | None, *, has_local_host: bool, is_active: bool) -> Place:
         """Returns where a turn should run: here, at a peer, or nowhere for now.
 
-        A call from a peer is never forwarded again. If the two nodes disagree about the actor's owner, either may be
+        A call from a peer is never forwarded again. If the two nodes disagree about where the actor runs, either may be
         wrong, and the call could circle between them.
         """
         address = turn.call[1]
@@ -404,7 +405,8 @@ class Router:
         if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
             return LOCAL if has_local_host else NOWHERE
         if state is StateKind.OPAQUE and turn.tried:
-            # The presumed owner declined the call, so the nodes' views differ. Wait until they converge.
+            # The node that should run the actor declined the call, so the nodes' member lists differ. Wait until they
+            # converge.
             return Place(Site.NOWHERE, turn.tried[-1])
         place = self._placement.where(
             address,
@@ -414,8 +416,8 @@ class Router:
             offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
             reachable=self._routes.reachable,
         )
-        # A durable task for an opaque state (one with a `TaskGuard`) is never forwarded, because its check for
-        # duplicates reads this node's store. If the actor has moved, its new node dispatches the task itself.
+        # A durable call or message for an opaque state (which has a `TaskGuard`) is never forwarded, because its check
+        # for duplicates reads this node's store. If the actor has moved, its new node dispatches the call itself.
         is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
@@ -435,7 +437,7 @@ class Router:
         return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
 
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
-        """Returns the target of a turn whose caller chose the node."""
+        """Returns where a turn runs if its caller has named the node to run it on."""
         if turn.node == self._placement.node:
             return LOCAL if has_local_host else NOWHERE
         is_reachable = turn.node in self._routes.reachable and turn.node not in turn.tried
@@ -449,7 +451,7 @@ class Router:
         elif action in READ_ACTIONS and not definition.answers_reads:
             turn.kind = TurnKind.READ
         elif action == RESTORE and turn.caller is not None and turn.caller.id is None:
-            # Only nodes may restore. A client that calls this name gets "unknown action".
+            # Only nodes may reset a state to a saved revision. A client that calls this name gets "unknown action".
             turn.kind = TurnKind.RESTORE
         else:
             self._refuse_action(turn, definition.actions)
@@ -488,14 +490,14 @@ class Router:
         self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
 
     def place_again(self, turns: Iterable[Turn], *, now_ns: int) -> None:
-        """Chooses new targets for turns that lost their target before they were dispatched."""
+        """Routes turns again whose host or peer became unavailable before they were dispatched."""
         for turn in turns:
             self.place_one_again(turn, now_ns)
 
     def place_one_again(self, turn: Turn, now_ns: int) -> None:
-        """Resets a turn that lost its target and places it again. Drops the turn if nobody needs it any more."""
+        """Resets a turn and routes it again, for example after its host has left. Drops it if nobody needs it."""
         turn.phase = TurnPhase.QUEUED
-        if turn.activation is not None:  # it had a target, so its time limit for finding one restarts
+        if turn.activation is not None:  # it had a host, so its time limit for finding one restarts
             turn.activation = None
             turn.place_until_ns = 0
         turn.peer = None
@@ -535,21 +537,21 @@ class Router:
         self._unknown_messages.clear()
 
     def retry(self, *, now_ns: int) -> None:
-        """Retries the placement of the waiting calls that are due."""
+        """Tries again to route the calls that had no reachable host or peer, and whose next attempt is due."""
         self.place_again(self._unplaced.due(now_ns), now_ns=now_ns)
 
     def hurry(self, *, now_ns: int) -> None:
-        """Makes the placement of all waiting calls due now."""
+        """Makes all calls that could not be routed yet due for another attempt now."""
         self._unplaced.hurry(now_ns)
 
     def resume_tasks(self) -> None:
-        """Resumes the activations whose next durable task waited until this node had caught up with a majority."""
+        """Resumes the activations whose next durable call or message waited for a catch-up with a majority."""
         for activation in self.pins.take_waiting():
             self._turns.pump(activation, now_ns=self._kernel.now_ns)
         self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 
     def next_retry_ns(self) -> int | None:
-        """Returns when `retry` should be called; None if no call is waiting."""
+        """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
 
     # --- deadlines and cancellation
@@ -560,7 +562,7 @@ class Router:
             if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
                 continue
             if not turn.is_wanted:
-                if turn.is_void:  # it was discarded and its caller was told, but the host may still hang on it
+                if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
                     self._abandon(turn)
                 continue
             if turn.phase is TurnPhase.QUEUED:
@@ -637,11 +639,11 @@ def _is_refusal_silent(turn: Turn) -> bool:
 
 
 def _may_wait(turn: Turn, place: Place) -> bool:
-    """Returns True if a call that has no target should wait for one instead of failing.
+    """Returns True if a call that has no reachable host or peer should wait for one instead of failing.
 
     A call waits if the node that should run it is known. An accepted one-way call also waits for a host to return,
-    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable task
-    that has a `TaskGuard` never waits.
+    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable call or
+    message for an opaque state (`guard`) never waits.
     """
     caller, extra = turn.caller, turn.call[6]
     if extra is not None and extra.guard is not None:
@@ -653,7 +655,7 @@ def _may_wait(turn: Turn, place: Place) -> bool:
 
 
 def _problem(extra: CallExtra) -> str | None:
-    """Returns why a call's level or operation id is invalid, or None. Ignoring either would break a guarantee."""
+    """Returns why a call's consistency level or operation id is invalid, or None. Neither may be ignored silently."""
     for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA):
         try:
             level_in(extra.metadata, name)

@@ -1,8 +1,8 @@
-"""The queue of calls that have no target yet.
+"""The queue of calls for which no host or peer has been found yet.
 
-A call waits here if its actor's owner is unreachable or does not consider itself the owner. This happens while views of
-the membership differ, while a link is being established, or until a failed owner is declared dead. The call has not
-run, so its placement is retried at growing intervals. After `PLACE_WAIT_NS` it fails.
+A call waits here if its actor's owner (the node that should run it) is unreachable or does not consider itself the
+owner. This happens while views of the membership differ, while a link is being established, or until a failed owner is
+declared dead. The call has not run, so its placement is retried at growing intervals. After `PLACE_WAIT_NS` it fails.
 
 A call also waits here if it needs bounded counter rights that this node is about to reclaim (`Kernel.awaited_rights`).
 """
@@ -15,26 +15,28 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 
 RETRY_NS: Final = 100_000_000
-"""The shortest interval between two attempts to find a target for a call.
+"""The shortest interval between two attempts to find a host or peer for a call.
 
 Faster retries would not help: a change of membership takes a gossip interval (0.2 s) to spread, and a new link takes a
 round trip.
 """
 
 RETRY_PART: Final = 8
-"""The interval between attempts is the time that the call has waited so far, divided by this number.
+"""The interval between attempts to route a call is the time that the call has waited so far, divided by this number.
 
 The backoff saves CPU time when thousands of calls wait for the same node.
 """
 
 PLACE_WAIT_NS: Final = 30_000_000_000
-"""How long a call waits for a target. Another node takes over a failed node's actors only once it is declared dead,
-which usually takes 5 seconds, or 25 if no member confirms the suspicion. Callers can set a shorter deadline.
+"""How long a call waits for a host or peer that can run it.
+
+A failed node's actors move only once it is declared dead, which usually takes 5 seconds, or 25 if no member confirms
+the suspicion. Callers can set a shorter deadline.
 """
 
 
 class Unplaced:
-    """The calls that wait for a target, ordered by the time of their next attempt."""
+    """The calls that wait for a host or peer that can run them, ordered by the time of the next attempt to find one."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._timers = kernel.timers
@@ -42,12 +44,12 @@ class Unplaced:
         self._waiting: list[tuple[int, int]] = []
 
     def accept(self, turn: Turn, now_ns: int) -> None:
-        """Starts the period during which a call may wait for a target, unless it has already started."""
+        """Starts the period during which a call may wait for a host or peer, unless it has already started."""
         if not turn.place_until_ns:
             turn.place_until_ns = now_ns + PLACE_WAIT_NS
 
     def wait(self, turn: Turn, now_ns: int) -> bool:
-        """Schedules the next placement attempt of a call. Returns False if the call has waited for too long."""
+        """Schedules the next attempt to route a call. Returns False if the call has waited for too long."""
         self.accept(turn, now_ns)
         if now_ns >= turn.place_until_ns:
             return False

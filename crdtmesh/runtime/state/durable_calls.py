@@ -59,7 +59,7 @@ CANCEL_COMMAND: Final = "\x1fcancel"
 
 
 class CallKind(enum.StrEnum):
-    """The origin of a durable call, as shown in call lists."""
+    """The origin of a durable call, as shown when durable calls are listed."""
 
     CALL = "call"
     """An ordinary call that a turn or a client requested with a delay or with `keep=True`."""
@@ -68,13 +68,13 @@ class CallKind(enum.StrEnum):
     JOB = "job"
     MESSAGE = "message"
     EVENT = "event"
-    """A history event on which a projection is stuck, or a range of events that it has missed."""
+    """An event of another actor on which a projection is stuck, or a range of events that it has missed."""
 
 
 ASKED_NOTE: Final = "asked_ms"
 """The key in `CallDetails.notes` for a job's submission time, in Unix milliseconds.
 
-Lists show this time, because the time in a job's entry key is not a real due time.
+Listings of jobs show this time, because the time in the key of a job's entry is not a real due time.
 """
 
 
@@ -95,7 +95,7 @@ class CallDetails(NamedTuple):
 NOTHING: Final = CallDetails()
 
 ANSWERS: Final = "answers"
-"""The key in a message's `CallDetails.notes` that names the publisher's action for the subscriber's result."""
+"""The key in a message's `CallDetails.notes` that names the publisher's action that gets each subscriber's result."""
 
 
 class DurableCall(NamedTuple):
@@ -104,7 +104,8 @@ class DurableCall(NamedTuple):
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
         name: its operation id, and `NO_DELAY_MARK` if it has no delay.
-        call: the stored form, from `stored_call`. For a message, the key of its block and its element in that block.
+        call: the stored form, from `stored_call`. For a message, the key of the entry that stores it together with
+            other messages, and the element to add there.
     """
 
     at_ms: int
@@ -130,7 +131,7 @@ def place_of(at_ms: int, name: str) -> str:
 
 
 def mark_if_immediate(name: str, at_ms: int, *, now_ms: int) -> str:
-    """Returns a new call's name, with `NO_DELAY_MARK` appended if its due time shows that it should run at once."""
+    """Returns a durable call's id (`name`), with `NO_DELAY_MARK` appended if its due time means "run at once"."""
     return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
 
 
@@ -152,13 +153,13 @@ def stored_call(
     caller: Sequence[str] | None,
     about: CallDetails = NOTHING,
 ) -> PlainValue:
-    """Returns the stored form of a call, which `durable.scheduled_calls` reads."""
+    """Returns the stored form of a durable call, which `durable.scheduled_calls` reads."""
     call = [list(actor), action, type_url, payload, dict(metadata), None if caller is None else list(caller)]
     return call if about == NOTHING else [*call, [about.kind.value, about.by, dict(about.notes)]]
 
 
 def decode_details(value: Any) -> CallDetails:
-    """Parses the details that `stored_call` has stored. A kind from a newer version is read as `CallKind.CALL`."""
+    """Parses the optional details of a stored durable call. An unknown kind is read as `CallKind.CALL`."""
     match value:
         case (str(kind), str(by), Mapping() as notes):
             return CallDetails(next((each for each in CallKind if each == kind), CallKind.CALL), by, notes)
@@ -184,7 +185,7 @@ def is_named(call: DurableCall, system: str, call_id: str) -> bool:
 
 
 def cancelled_keys(payload: bytes) -> list[EntryKey]:
-    """Returns the keys in the payload of a `CANCEL_COMMAND`."""
+    """Returns the keys of the durable calls that the payload of a `CANCEL_COMMAND` cancels; none if it is malformed."""
     try:
         keys: Any = decode(payload)
         return [EntryKey(str(system), str(key), str(type_name)) for system, key, type_name in keys]

@@ -39,7 +39,7 @@ class RegisterValue(NamedTuple):
 
 
 def state_of(value: PlainValue, version: int) -> OpaqueState:
-    """Returns the stored form of a register's value. A value that is already an opaque state is not wrapped.
+    """Wraps a register's value and version in the stored format of actor states, unless it already has that format.
 
     Raises:
         InvalidValue: the value is not a plain value.

@@ -61,12 +61,12 @@ SIBLINGS_TYPE: Final = "LWWMap"
 
 
 class OpaqueState(NamedTuple):
-    """The fields of a `google.protobuf.Any`, stored unchanged, and Spawn's tags.
+    """An actor's state that the node cannot interpret: the fields of a `google.protobuf.Any`, and string tags.
 
     Attributes:
         type_url: never rewritten, since SDKs find their class by it; empty when there is no state.
         data: the serialized state.
-        tags: Spawn's tags. A write replaces all of them.
+        tags: key-value labels that the actor sets along with its state. A write replaces all of them.
     """
 
     type_url: str = ""
@@ -83,7 +83,7 @@ NO_STATE: Final = OpaqueState()
 
 
 def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
-    """Returns the stored form of an opaque state. The lineage (stamps, operation ids, outbox) goes into extra tags."""
+    """Returns the stored form of an opaque state. Its metadata (write order, operation ids, outbox) becomes tags."""
     tags: dict[str, PlainValue] = dict(state.tags)
     if lineage.stamps:
         tags[STAMPS_TAG] = lineage.stamps
@@ -160,7 +160,7 @@ def losing_siblings(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
 def undecided(store: RegisterStore) -> list[OpaqueState]:
     """Returns the values that lost to a concurrent write and should go to the actor's `resolve` action, latest first.
 
-    Siblings with a lower ballot than the state's are excluded. They were preempted, so their callers get `not_applied`
+    Values with a lower ballot than the winner's are excluded. They were preempted, so their callers get `not_applied`
     and retry:
 
         A writes x during a partition, and B continues without it. If B merged x, the retry would apply it twice.

@@ -38,12 +38,12 @@ ballot. One number is left spare, because an update may have to write twice: fir
 had no ballot, then for its own value.
 """
 
-# How many activations a lineage remembers, by the stamp of their last write. A preempted activation uses these stamps
-# to learn whether its writes took effect. It does so within seconds, when only one or two activations can have followed
-# it.
+# For how many activations a stored state remembers the ballot and number of their last write. A preempted activation
+# uses this list to learn whether its writes took effect. It does so within seconds, when only one or two activations
+# can have followed it.
 _STAMPS_MAX: Final = 4
 
-# Each operation is stored as the Unix second at which its id expires, followed by a hash of the id.
+# Each applied operation id is stored as the Unix second at which it expires, followed by a hash of the id.
 _SECOND_BYTES: Final = 4
 _OPERATION_BYTES: Final = 12
 
@@ -56,14 +56,15 @@ def stamp(ballot: bytes, number: int) -> bytes:
 
 
 class Lineage(NamedTuple):
-    """The record of the writes that led to a value, with the data that is embedded in it.
+    """The metadata in an actor's stored state: which writes led to it, and the data that is written atomically with it.
 
     Attributes:
-        stamps: concatenated stamps, latest first; empty for a value that was written without a ballot.
+        stamps: the ballot and number of the last write under each recent ballot, latest first; empty for a value that
+            was written without a ballot.
         operations: the expiry times and hashes of applied operation ids, oldest first.
         until_ms: when the value expires, in Unix milliseconds; 0 for never.
-        calls: the outbox calls that have not been relayed yet.
-        events: the tail of the actor's history.
+        calls: the outbox calls that have not been moved to entries of their own yet.
+        events: the latest events of the actor's history.
         places: a projection's most recent offsets (`history.offsets`).
         rows: the latest rows of a projection's views; None if the actor has no table.
         pins: hashes of the durable tasks that were applied to the state and may still be stored (`turns.task_pins`).
@@ -94,7 +95,7 @@ class Lineage(NamedTuple):
         return int.from_bytes(self.stamps[BALLOT_BYTES:_STAMP_BYTES], "big")
 
     def written(self, new: bytes) -> "Lineage":
-        """Returns the lineage after a write with the stamp `new`.
+        """Returns a copy that records one more write of the state. `new` is that write's stamp: its ballot and number.
 
         Under the same ballot, `new` replaces the first stamp. Under a new ballot, it is put in front of the others.
         """
@@ -105,23 +106,23 @@ class Lineage(NamedTuple):
         )
 
     def with_events(self, events: Tail) -> "Lineage":
-        """Returns a copy of the lineage with `events` as the actor's latest history events."""
+        """Returns a copy with `events` as the actor's latest history events."""
         return Lineage(
             self.stamps, self.operations, self.until_ms, self.calls, events, self.places, self.rows, self.pins
         )
 
     def following(self) -> "Lineage":
-        """Returns the lineage for a write by a node that holds no ballot.
+        """Returns a copy that records a write of the state by a node that holds no ballot.
 
-        The write reuses this value's ballot with the next write number, because a value without a stamp would lose to
+        The write reuses this value's ballot with the next write number, because a value without a ballot would lose to
         this value.
         """
         return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
 
     def includes(self, write: bytes) -> bool | None:
-        """Whether an earlier write, given by its stamp, is among the writes that led to this value.
+        """Whether an earlier write, given by its ballot and number, is among the writes that led to this value.
 
-        Returns None if that write is older than all the activations that the lineage remembers.
+        Returns None if that write is older than all the ballots that `stamps` still lists.
         """
         for start in range(0, len(self.stamps), _STAMP_BYTES):
             later = self.stamps[start : start + _STAMP_BYTES]
@@ -142,11 +143,11 @@ class Lineage(NamedTuple):
         return False
 
     def restarted(self) -> "Lineage":
-        """Returns the lineage for a state that is recreated after a removal: no expiry, events, offsets or rows."""
+        """Returns a copy for a state that is recreated after a removal: no expiry, events, offsets or view rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
     def with_operation(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
-        """Returns the lineage with one more operation id. Drops expired ids, and the oldest id if the list is full.
+        """Returns a copy that records an operation id as applied. Drops expired ids, and the oldest if it is full.
 
         If the id denotes the delivery of an event to a projection, it is not listed. The projection's offset for the
         event's source is advanced instead.
@@ -162,7 +163,7 @@ class Lineage(NamedTuple):
 
 
 NO_LINEAGE: Final = Lineage()
-"""The lineage of a value that was written without a ballot, or not by an actor."""
+"""The empty metadata of a value that was written without a ballot, or not by an actor."""
 
 
 def _hash(operation_id: str) -> bytes:

@@ -30,7 +30,7 @@ class BallotBackoff:
         self._last = 0
 
     def begin(self, activation: Activation, *, now_ns: int) -> None:
-        """Starts a backoff. Its upper bound doubles with each preemption since the activation's last confirmation."""
+        """Delays an activation's next ballot by a random time, whose bound doubles with each preemption in a row."""
         # The random delay is derived from a hash of the ballot, which keeps the core deterministic. Rival nodes have
         # different ballots, so their delays are independent.
         claim = activation.claim

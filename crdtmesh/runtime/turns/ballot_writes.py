@@ -38,10 +38,10 @@ def write_state(  # noqa: PLR0913 - options by name
         replica: the replica that holds the entry.
         activation: the writer.
         state: the new state.
-        lineage: the lineage of the replaced value, plus the outbox calls and events of this write.
+        lineage: the metadata embedded in the replaced value, plus the outbox calls and events of this write.
         operation_id: the id to record with the write; empty for none.
         until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
-        relayed: the outbox calls to remove from the value and store in companion entries.
+        relayed: the outbox calls to remove from the value and store in entries of their own.
         answer: the result to store with the operation id.
 
     Returns:
@@ -72,7 +72,7 @@ def write_state(  # noqa: PLR0913 - options by name
         lineage = lineage._replace(until_ms=until_ms)
     if lineage.calls:
         if not activation.claim.has_ballot:
-            relayed = lineage.calls  # without a ballot no confirmation will come, so relay them now
+            relayed = lineage.calls  # no majority will confirm this write, so move the outbox calls out now
         lineage = lineage._replace(calls=tuple(call for call in lineage.calls if call not in relayed))
     if lineage.events.last and activation.claim.has_ballot:
         if activation.archive is None or activation.archive.life != lineage.events.life:
@@ -111,7 +111,7 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, lineage: Lineage) -> bool:
-    """Returns True if an activation made the latest write, and no other local activation has replaced it.
+    """Returns True if an activation made its state's latest write, and no other local activation has replaced it.
 
     Such an activation may still write, even if it has just ended.
     """
@@ -156,7 +156,7 @@ def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> 
 def _write_again(
     replica: Replica, activation: Activation, entry: EntryView, *, relayed: Sequence[DurableCall] = (), wall_ms: int
 ) -> None:
-    """Rewrites the current state under the activation's ballot. If the host's copy was current, it still counts so."""
+    """Rewrites the unchanged state under the activation's ballot, without invalidating the host's cached copy."""
     kept = opaque.current(entry.store)
     is_host_equal = activation.view is None and activation.copy_version == entry.version
     activation.unconfirmed = write_state(

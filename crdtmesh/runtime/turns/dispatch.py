@@ -86,7 +86,8 @@ class Turns:
         drained: draining activations that have no turn in flight any more. `Lifecycle` ends them.
         answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
         results: applies the results of hosts to the state.
-        overdue: deadlines for turns without a caller. `Lifecycle` abandons a turn that is still running by then.
+        overdue: deadlines for turns whose reply nobody awaits. `Lifecycle` abandons a turn that is still running by
+            then.
         state_access: the reads, updates and loads that the node performs itself.
     """
 
@@ -122,7 +123,7 @@ class Turns:
     # --- to the host
 
     def offer(self, activation: Activation, turn: Turn, *, now_ns: int) -> None:
-        """Dispatches a turn at once if the mailbox is empty and the rules allow it. Otherwise queues the turn."""
+        """Dispatches a turn at once if nothing holds it up. Otherwise queues it in the actor's mailbox."""
         turn.activation = activation
         mailbox = activation.mailbox
         is_plain = turn.kind is TurnKind.HANDLER and not turn.operation_id and not turn.is_one_way
@@ -134,7 +135,7 @@ class Turns:
             self._dispatch(activation, turn, now_ns)
 
     def pump(self, activation: Activation, *, now_ns: int) -> None:
-        """Starts as many turns from the mailbox as the rules allow now."""
+        """Starts turns from an actor's mailbox, in order, until one has to wait."""
         mailbox, in_flight = activation.mailbox, activation.in_flight
         if mailbox and not in_flight and activation.phase is Phase.ACTIVE and not activation.claim.is_fresh(now_ns):
             self._ask_again(activation, now_ns)
@@ -161,8 +162,8 @@ class Turns:
             return False
         if activation.runs_concurrently and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
-            # Concurrent turns have temporary activations. So a turn in flight on the main activation is an internal
-            # one, such as the init action, and must finish first.
+            # Each concurrent call runs in a temporary activation. So a turn in flight on this activation is an internal
+            # turn, such as the init action, and must finish first.
             group = host.concurrent.get((definition.address, turn.call[2]), ())
             if activation.in_flight or len(group) >= definition.concurrency_limit(turn.call[2]):
                 return False
@@ -186,7 +187,7 @@ class Turns:
         return True
 
     def _may_be_done(self, activation: Activation, turn: Turn) -> bool:
-        """Returns True if a turn in flight might be an earlier attempt with this turn's operation id (rule 8)."""
+        """Returns True if a turn in flight might be an earlier attempt with this turn's operation id."""
         if activation.definition.state is StateKind.OPAQUE:
             return True
         return any(each.operation_id == turn.operation_id for each in activation.in_flight)
@@ -203,7 +204,7 @@ class Turns:
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         if activation.in_flight:
             return False
-        if activation.claim.needs_reload:  # for example, the previous update used the ballot's last write number
+        if activation.claim.needs_reload:  # for example, the ballot's limit of writes has been reached
             self._ask_again(activation, now_ns)
             return False
         assert turn.update is not None
@@ -259,14 +260,17 @@ class Turns:
         return turn
 
     def watch(self, turn: Turn) -> None:
-        """Watches a turn that nobody waits for.
+        """Sets a watchdog for a turn whose reply nobody awaits.
 
         If it still runs `overdue_max_ms` after its deadline, it is abandoned.
         """
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
-        """Returns True if the activation may have one more turn in flight (rules 2, 3 and 7)."""
+        """Returns True if the activation may have one more turn in flight.
+
+        That needs room within the limits of the actor and its host, and a state that is not known to be outdated.
+        """
         host = activation.host
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
             return False
@@ -283,7 +287,7 @@ class Turns:
         return not view.is_detached and activation.copy_version != STALE
 
     def _prepare(self, activation: Activation, turn: Turn) -> bool:
-        """Opens a snapshot of the state for a turn, and sends the host an update if its copy differs from the snapshot.
+        """Opens a snapshot of the state for a turn, and updates the host's cached copy if that differs.
 
         Does nothing if a snapshot is already open. On error, fails the turn and returns False.
         """
@@ -344,7 +348,7 @@ class Turns:
             self.deadlines.add(turn.deadline_ns, turn.number)
 
     def columns(self, host: Host) -> TurnColumns:
-        """Returns the batch of turns and notices that is being collected for a host."""
+        """Returns the batch of turns, state updates and cancellations that is being collected for a host."""
         out = host.out
         if out is None:
             out = host.out = TurnColumns()
@@ -366,7 +370,7 @@ class Turns:
         return taken
 
     def drop(self, host: Host) -> None:
-        """Drops the turns and notices for a host that is gone."""
+        """Drops the unsent batch of turns for a host that is gone."""
         if host.out is not None:
             host.out = None
             self._dirty.remove(host)
@@ -417,7 +421,7 @@ class Turns:
             self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Handles the results that waited for a majority confirmation. If there is a `problem`, they are refused."""
+        """Handles the host's results that waited for a majority to reconfirm the ballot. A `problem` rejects them."""
         answers, activation.late_answers = activation.late_answers, ()
         if problem is None:
             self.answered(activation.host, answers, now_ns=now_ns)
@@ -505,7 +509,7 @@ class Turns:
     def _queue_fold(self, activation: Activation, now_ns: int) -> None:
         """If history events have expired, queues a turn in which the host computes the state after the last of them.
 
-        That state becomes the base snapshot, which replaces these events.
+        That state is stored as a snapshot, which replaces these events.
         """
         if (archive := activation.archive) is not None and archive.unfolded:
             turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=archive.unfolded)
@@ -550,7 +554,7 @@ class Turns:
 
 
 def _is_retried(turn: Turn) -> bool:
-    """Whether this one-way call is a stored task or a consumer's message, which its sender retries after a failure.
+    """Whether this one-way call is retried by its sender: a durable call, or a message for one host of a subscriber.
 
     Only such one-way calls are pipelined. Any other call that is in flight is lost if its host dies.
     """

@@ -1,4 +1,8 @@
-"""Adds history events, and a projection's offsets and view rows, to the writes of an opaque state."""
+"""Embeds extra data in each write of an actor's state, so that the data and the state take effect atomically.
+
+The data is the actor's history events and, for a projection (an actor that consumes other actors' events), its read
+offsets and the rows of its SQL views.
+"""
 
 import json
 from collections.abc import Sequence
@@ -36,7 +40,8 @@ BASE_BYTES_MAX: Final = 1_900_000
 # operation ids.
 _RESERVED_BYTES: Final = 32 * 1024
 
-# Size limit for the metadata of one event, as JSON. gRPC allows about as much metadata for a call.
+# Size limit for the call metadata that is stored with one history event, as JSON. gRPC allows about as much metadata
+# for a call.
 METADATA_BYTES_MAX: Final = 12 * 1024
 
 # Prefixes of metadata keys that are not stored with an event. They control the call that produced the event, and would
@@ -47,7 +52,7 @@ _MS_NS: Final = 1_000_000
 
 
 class TailFull(Exception):
-    """A turn's events or rows do not fit into the state's value. Nothing was recorded.
+    """A turn's history events or view rows do not fit into the actor's stored state. Nothing was recorded.
 
     The turn may be retried once a majority has confirmed the earlier events or rows, which can then be moved out.
     """
@@ -76,7 +81,7 @@ def may_truncate(kernel: Kernel) -> bool:
 
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
-    """Returns an activation's progress in archiving its history. It starts again if the generation `life` is new."""
+    """Returns an activation's progress in archiving its events. It is reset if the actor was recreated (new `life`)."""
     archive = activation.archive
     if archive is None or archive.life != life:
         archive = activation.archive = ArchiveProgress(life)
@@ -92,16 +97,16 @@ def record_turn(
     emitted: Sequence[Emitted],
     states: tuple[OpaqueState, OpaqueState],
 ) -> Lineage:
-    """Returns a state's lineage with a turn's history events appended.
+    """Appends a turn's history events to the metadata that is embedded in the actor's state (`Lineage`).
 
-    If the history begins on a state that already exists, that state becomes the base snapshot at sequence number 0.
-    Without it, a rebuild would start from the initial state.
+    If the history begins on a state that already exists, that state is stored as a snapshot at sequence number 0.
+    Without it, a replay of the events would start from the initial state.
 
     Args:
         states: before and after the turn.
 
     Raises:
-        TailFull: the caller may retry.
+        TailFull: earlier events still fill the state's value; the caller may retry.
         CrdtError, ReplicationError: nothing was recorded.
     """
     before, after = states
@@ -127,7 +132,7 @@ def record_turn(
 def state_events(
     kernel: Kernel, activation: Activation, turn: Turn, states: tuple[OpaqueState, OpaqueState]
 ) -> Sequence[Emitted]:
-    """Returns the event that records the whole state after a turn, for Spawn's sourceable actors.
+    """Returns the event that records the whole state after a turn, for actors that Spawn calls "sourceable".
 
     A sourceable actor passes its state to projections after every handler call, even if the state is unchanged. It has
     not asked for a history, so if older nodes prevent storing events, the turn runs without an event instead of
@@ -153,7 +158,7 @@ def _metadata_json(turn: Turn, state: OpaqueState) -> str:
 def record_row(
     kernel: Kernel, activation: Activation, lineage: Lineage, states: tuple[OpaqueState, OpaqueState]
 ) -> Lineage:
-    """Returns a projection's lineage with the state that its turn returned added as a row of its view table.
+    """Adds a projection's new state as a row of its view table. New rows are embedded in the state (`Lineage`).
 
     If this node cannot store the row, or rows are missing for earlier states, the table is marked as partial.
 
@@ -198,9 +203,10 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
 
 
 def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
-    """If the events embedded in a state take much space, archives the confirmed ones in a write of their own.
+    """Makes room in an actor's stored state for the history events of the current turn.
 
-    That leaves room in the value for the events of the current turn. Returns the lineage after that write.
+    If the embedded events that a majority has confirmed fill an eighth of the value's size limit, moves them out in a
+    separate write. Returns the state's embedded metadata (`Lineage`) afterwards.
     """
     tail = lineage.events
     archive = progress_of(kernel, activation, tail.life)
@@ -213,9 +219,10 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
 
 
 def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
-    """Returns a base snapshot unchanged if it fits into one write with the state; otherwise an `INEXACT_BASE` marker.
+    """Returns the snapshot that replaces a history's expired events, or an `INEXACT_BASE` marker if it is too large.
 
-    A state cannot be rebuilt from a history whose snapshot is this marker.
+    The snapshot must fit into one write with the current state. A state cannot be rebuilt from a history whose snapshot
+    is the marker.
     """
     if len(base.data) > min(BASE_BYTES_MAX, 2 * BASE_BYTES_MAX - value_bytes):
         return BaseSnapshot(base.place, INEXACT_BASE, b"")
@@ -223,14 +230,14 @@ def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
 
 
 def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-    """Appends a history event to a state's lineage for a change that bypassed the handlers, such as `State.Update`."""
+    """Records a history event for a change that bypassed the actor's handlers, such as `State.Update`."""
     progress_of(kernel, activation, lineage.events.life)
     caller, ballot = kernel.name_of(turn), activation.claim.ballot
     return recorded(lineage, (UPDATED, "", b""), (), caller=caller, ballot=ballot, wall_ms=history_time_ms(kernel))
 
 
 def check_retention(kernel: Kernel, activation: Activation) -> None:
-    """Schedules the truncation of expired events, if a check is due."""
+    """Schedules the deletion of an actor's events that are past their retention time, if a check is due."""
     archive, key, definition = activation.archive, activation.key, activation.definition
     if archive is None or key is None or not definition.history_ms or kernel.now_ns < archive.check_ns:
         return
@@ -257,9 +264,9 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
 def end_generation(activation: Activation, deleted: Lineage) -> None:
     """Makes an activation take a new ballot after its state was deleted.
 
-    A new history, and a projection's new offsets, use the ballot's counter as their generation. If the recreated actor
-    kept its ballot, its events would repeat old generation and sequence numbers, and projections would skip them as
-    duplicates.
+    A new history, and a projection's new offsets, use the ballot's counter as their generation, which tells them from
+    those of the deleted actor. If the recreated actor kept its ballot, its events would repeat old generation and
+    sequence numbers, and projections would skip them as duplicates.
     """
     if deleted.events.last or deleted.places or deleted.rows is not None:
         activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)

@@ -1,4 +1,4 @@
-"""Updates a host's copy of a state, by sending either the whole state or the changed elements of a set.
+"""Updates a host's cached copy of an actor's state, by sending either the whole state or the changed elements of a set.
 
 An opaque state is always sent whole.
 """
@@ -22,8 +22,8 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
-# The types for which a host can be sent only the changed elements. For all other types, the host gets the whole state
-# after another writer has changed it.
+# The CRDT types for which a host's cached state can be updated with only the changed elements. For all other types, the
+# host gets the whole state after another writer has changed it.
 SETS: Final[Mapping[str, ORSet]] = {OR_SET.name: OR_SET}
 
 _UNPREDICTABLE_TYPES: Final = frozenset({"BoundedCounter", "FWWRegister", "TwoPhaseSet", "Vote"})

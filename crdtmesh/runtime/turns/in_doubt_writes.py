@@ -1,4 +1,4 @@
-"""Resolves in-doubt writes: writes under a ballot that a majority did not confirm.
+"""Resolves in-doubt writes: writes of an actor's state under a Paxos ballot that a majority did not confirm.
 
 A write is in doubt if the voters rejected it because another activation holds a higher ballot (the writer was
 preempted), or if they did not confirm it in time. Such a write is not necessarily lost, because the next activation may
@@ -7,8 +7,8 @@ have adopted it:
     A writes at n0. n1 has promised a higher ballot to B and rejects the write.
     B also read from n0 when it took its ballot, so B builds on A's write.
 
-To find out, this node asks a majority to confirm the value that it now has, and looks for the write in the lineage of
-that value (`state_lineage`). The caller then gets one of three outcomes:
+To find out, this node asks a majority to confirm the value that it now has, and looks for the write in that value's
+lineage, its record of the writes that led to it (`state_lineage`). The caller then gets one of three outcomes:
 
 - `ok` if the lineage includes the write. The turn's effects start only now. A call with an operation id is also `ok` if
   another attempt took effect, and then gets the stored result.
@@ -48,13 +48,13 @@ from crdtmesh.runtime.turns.replies import Replies
 
 _SECOND_NS: Final = 1_000_000_000
 
-# The interval at which a majority is asked again about an in-doubt write. Every change of the entry also triggers a
-# request, so the interval matters only if responses are lost or nobody writes.
+# The interval at which a majority is asked again about a write whose outcome is unknown. Every change of the entry also
+# triggers a request, so the interval matters only if responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
 
-# If another activation has written the state, a turn is still in doubt, and the state does not change for this long,
-# this node takes a new ballot to force a decision. That preempts the other activation, so the time is well above what a
-# healthy activation needs to get a ballot, write, and relay its outbox calls.
+# If another activation has written the state, the outcome of a local write is still unknown, and the state does not
+# change for this long, this node takes a new ballot to force a decision. That preempts the other activation, so the
+# time is well above what a healthy activation needs to get a ballot, write, and move its outbox calls out of the state.
 _STALLED_NS: Final = 3 * _SECOND_NS
 
 # A turn that requested further calls is tracked for this long after its deadline, although its caller has gone. If its
@@ -67,10 +67,10 @@ _NODE_OPERATIONS: Final = (TurnKind.UPDATE, TurnKind.READ)
 
 
 class InDoubtWrites:
-    """The turns of this node whose writes are in doubt, grouped by entry.
+    """The turns whose write no majority confirmed, but which may still have taken effect (*in doubt*), by entry.
 
     Attributes:
-        again: the node's reads and updates that did not take effect. The runtime places them again.
+        again: the node's reads and updates that did not take effect. The runtime retries them.
     """
 
     def __init__(
@@ -86,14 +86,15 @@ class InDoubtWrites:
         # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight.
         self._asked: dict[Hashable, tuple[EntryKey, Lineage]] = {}
         self._busy: set[EntryKey] = set()
-        # For each entry, the stamp of its value at the last tick, and since when it has had that value.
+        # For each entry, the ballot and write number of its value at the last tick, and since when it has had that
+        # value.
         self._unchanged: dict[EntryKey, tuple[bytes, int]] = {}
         self._last = 0
         self._next_ns = 0
         self.again: list[Turn] = []
 
     def take(self, *, now_ns: int) -> None:
-        """Starts to resolve the turns that `Replies` has found to be in doubt since the last call."""
+        """Starts to find out whether the writes that were newly preempted or timed out have taken effect anyway."""
         in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
             self._next_ns = now_ns + _RETRY_NS
@@ -113,7 +114,7 @@ class InDoubtWrites:
             self._ask(turn.activation.key, now_ns)
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """Handles a change of an entry: its new value may resolve the turns that are in doubt."""
+        """Handles a change of an entry: its new value may show whether unconfirmed writes took effect."""
         if key in self._turns:
             self._ask(key, now_ns)
 
@@ -143,7 +144,7 @@ class InDoubtWrites:
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool, now_ns: int) -> None:
-        """Handles the response to a confirmation request. Tickets of other components are ignored."""
+        """Handles the voters' response to a request to confirm a value. Other components' requests are ignored."""
         asked = self._asked.pop(ticket, None)
         if asked is None:
             return
@@ -158,7 +159,10 @@ class InDoubtWrites:
                 self._ask(key, now_ns)
 
     def _resolve(self, turn: Turn, lineage: Lineage) -> bool:
-        """Resolves a turn against a value that a majority has confirmed. Returns False if it is still in doubt."""
+        """Decides whether a turn's write took effect, from the write history (`lineage`) of a confirmed value.
+
+        Ends or retries the turn accordingly. Returns False if its outcome is still unknown.
+        """
         is_included = lineage.includes(turn.stamp) if turn.stamp else None
         if is_included:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
@@ -198,7 +202,7 @@ class InDoubtWrites:
         The turn goes to `OutboxRelay`, which moves the calls out before the caller gets the reply.
 
         Returns:
-            False if another activation has taken over. That activation relays the calls, and the turn stays in doubt.
+            False if another activation has taken over. That activation moves the calls out, and the turn keeps waiting.
         """
         assert turn.activation is not None
         if not is_newest(self._activations, turn.activation, lineage):
@@ -208,7 +212,7 @@ class InDoubtWrites:
         return True
 
     def tick(self, *, now_ns: int) -> None:
-        """Asks a majority again about the in-doubt writes, and forgets turns whose outcome no longer matters.
+        """Asks a majority again about the unconfirmed writes, and forgets turns whose outcome no longer matters.
 
         The outcome matters while a caller waits for it, or while the turn has further calls to start.
         """
@@ -237,5 +241,5 @@ class InDoubtWrites:
                 del self._turns[key]
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` should be called; None if no turn is in doubt."""
+        """Returns when `tick` should be called; None if no write has an unknown outcome."""
         return self._next_ns if self._turns else None

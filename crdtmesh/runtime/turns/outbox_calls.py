@@ -55,7 +55,7 @@ _UPGRADE_NEEDED: Final = (
 
 
 class Publisher(Protocol):
-    """Turns durable messages into outbox calls; see `durable.messages.source`."""
+    """Converts durable messages into outbox calls; see `durable.messages.source`."""
 
     def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
         """Returns why a message cannot be accepted now, or None if it can."""
@@ -80,7 +80,7 @@ class OutboxCalls:
         self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
-        """Moves a workflow's durable calls to `turn.outbox_calls`. Returns the remaining workflow; None if empty."""
+        """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None."""
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.all_support_calls or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
@@ -100,14 +100,14 @@ class OutboxCalls:
         return rest if rest.effects or rest.broadcast or rest.route else None
 
     def take_stateless(self, turn: Turn, workflow: Workflow) -> Workflow | None:
-        """Moves the durable calls of a stateless actor's workflow to `turn.outbox_calls`, and returns the rest.
+        """Moves the durable calls among a stateless turn's requested effects to its outbox, and returns the rest.
 
         There is no state to write them with, so `store` must write them.
         """
         return self.take(turn, workflow, _anchor(turn, workflow))
 
     def store(self, turn: Turn) -> None:
-        """Writes the calls that `take_stateless` found, atomically.
+        """Atomically writes the outbox calls of a stateless actor's turn, which has no state to write them with.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
@@ -117,7 +117,7 @@ class OutboxCalls:
         turn.has_written = True
 
     def refusal(self, turn: Turn, workflow: Workflow) -> tuple[ErrorCode, str] | None:
-        """Returns why the turn must fail: an older node would lose its work, or its message cannot be accepted."""
+        """Returns why the durable calls, jobs or message that a turn requests cannot be stored, or None if they can."""
         for effect in workflow.effects:
             if effect.scheduled_ms and (
                 problem := problem_of(effect.scheduled_ms, effect.metadata, wall_ms=self._kernel.wall_ms)
@@ -134,7 +134,8 @@ class OutboxCalls:
     def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
-        If the result is too large, or a pipe or forward lets another actor reply, only `STATE_REPEATED` is stored.
+        If the result is too large, or the turn delegates its reply to another actor, only the marker `STATE_REPEATED`
+        is stored.
         """
         if turn.operation_id and self.all_support_calls and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
@@ -145,7 +146,7 @@ class OutboxCalls:
     def _cancelling(
         self, turn: Turn, number: int, effect: Invocation, calls: list[DurableCall], state: EntryKey
     ) -> list[DurableCall]:
-        """Cancels all calls that have the effect's call id, and returns the turn's updated outbox calls.
+        """Cancels the durable calls that have the same caller-chosen id as `effect`. Returns the turn's new outbox.
 
         Matching calls of this turn are removed from `calls`. If matching calls are already stored, a `CANCEL_COMMAND`
         for them is appended.
@@ -159,7 +160,8 @@ class OutboxCalls:
         if entry is not None:
             keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
         extra = turn.call[6]
-        # A task must not cancel itself, because only its normal completion frees its deduplication record in the state.
+        # A running durable call must not cancel itself, because only its normal completion frees its deduplication
+        # record in the state.
         if extra is not None and extra.guard is not None:
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
         if not keys:
@@ -179,7 +181,7 @@ class OutboxCalls:
         return DurableCall(at_ms, mark_if_immediate(name, at_ms, now_ms=now_ms), call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
-        """Returns the target actor and the call extras for one effect of a turn.
+        """Returns the target actor, and the metadata and other optional fields, of a call that a turn requests.
 
         Args:
             turn: the turn that requests the effect.
@@ -191,7 +193,7 @@ class OutboxCalls:
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
         if effect.scheduled_ms and not actor.parent and effect.templates and effect.templates[0] != actor.name:
-            # No host offers the template now, but one may by the time that the call is due.
+            # No host declares the target's template now, but one may by the time that the call is due.
             actor = actor._replace(parent=effect.templates[0])
         metadata = {}
         if passed_on is not None:
@@ -209,7 +211,7 @@ class OutboxCalls:
         return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)
 
     def turn_name(self, turn: Turn) -> str:
-        """Returns the common prefix of the names of a turn's outbox calls."""
+        """Returns the common prefix of the operation ids of a turn's outbox calls."""
         return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")
 
 

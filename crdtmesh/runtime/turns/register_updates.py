@@ -57,7 +57,7 @@ def has_swap(operations: Sequence[Operation]) -> bool:
 
 
 class _CurrentValue(NamedTuple):
-    """The current value and lineage of a register, on which the next write builds."""
+    """The current value of a register and its embedded metadata (`Lineage`), on which the next write builds."""
 
     found: RegisterValue
     lineage: Lineage
@@ -73,7 +73,7 @@ class RegisterUpdates:
         self._encode_state = encode_state
 
     def apply(self, activation: Activation, turn: Turn, update: Update, *, now_ns: int, wall_ms: int) -> None:
-        """Applies a single-entry update. The activation must have a ballot and no turn in flight."""
+        """Applies an update of one register. The register's activation must have a ballot and no turn in flight."""
         assert activation.key is not None
         try:
             self._repropose(activation, wall_ms)
@@ -86,7 +86,7 @@ class RegisterUpdates:
                 if turn.outbox_calls:
                     lineage = current.lineage
                     current = current._replace(lineage=lineage._replace(calls=(*lineage.calls, *turn.outbox_calls)))
-                if last := current.lineage.events.last:  # every change of an actor's state is in its history
+                if last := current.lineage.events.last:  # an actor's history must list this change too
                     if value is None:
                         self._kernel.delegate(Need.EVENTS_LOST, EventsLost(activation.key, last, True), now_ns)
                     lineage = record_update(self._kernel, activation, turn, current.lineage)
@@ -161,8 +161,6 @@ class RegisterUpdates:
         """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested.
 
         A system gets its voters when its first entry is written, but a write under a ballot needs voters beforehand.
-        The entry must stay empty, because the system may have voters that this node has not heard of yet:
-
         The entry must stay empty, because a new node may get a request before it has received the voter list:
 
             Node d receives the push of a held lock, but not the voter list. A client asks d for the lock.
@@ -241,7 +239,7 @@ class RegisterUpdates:
         if turn.has_written:
             self._replies.hold_seen(activation, turn, kind, payload, now_ns=now_ns)
             return
-        # Relay any outbox calls that are still embedded in the value, because the turn that requested them may have
-        # ended without doing so.
+        # Move any outbox calls that are still embedded in the value to entries of their own, because the turn that
+        # requested them may have ended without doing so.
         turn.to_relay = activation.embedded_calls
         self._replies.hold_read_only(activation, turn, kind, payload, now_ns=now_ns)

@@ -1,9 +1,9 @@
 """Tracks callers, and holds each reply until the writes that it depends on are committed.
 
-A reply that could reveal uncommitted state is *held*. `seal` puts the held replies of one loop iteration under one
-commit ticket, and the replica's `Committed` event releases them. Reads and failures of stateful actors are held too. A
-stateless actor's replies are sent at once, unless the turn stored outbox calls. That is safe because such an actor sees
-only its arguments, which cannot contain uncommitted state.
+A reply that could reveal uncommitted state is *held*. `seal` requests one commit for all held replies of a loop
+iteration, identified by a *ticket*, and the replica's `Committed` event releases them. Reads and failures of stateful
+actors are held too. A stateless actor's replies are sent at once, unless the turn stored outbox calls. That is safe
+because such an actor sees only its arguments, which cannot contain uncommitted state.
 """
 
 from collections.abc import Hashable, Iterable
@@ -30,9 +30,9 @@ class Replies:
         kernel: the runtime's shared state. Turns that end are removed from its `live` table.
 
     Attributes:
-        awaiting_relay: confirmed turns whose reply waits until the outbox calls in their state have been relayed.
+        awaiting_relay: committed turns whose reply waits until their outbox calls have been moved out of the state.
             `durable.outbox_relay` takes them.
-        awaiting_workflow: confirmed turns whose side effects, broadcast, pipe or forward must now run.
+        awaiting_workflow: committed turns whose further calls or broadcast must now start.
             `messaging.workflow_runner` takes them.
         in_doubt: turns whose write under a ballot was preempted or not confirmed in time. `InDoubtWrites` takes them.
     """
@@ -71,7 +71,7 @@ class Replies:
 
     @property
     def are_awaited(self) -> bool:
-        """Whether a caller is still waiting for a reply, or the driver has yet to collect a reply."""
+        """Whether a caller is still waiting for a reply, or a reply has yet to be collected for sending."""
         return bool(self._dirty) or any(turn.caller is not None for turn in self._live.values())
 
     # --- immediate replies
@@ -121,7 +121,7 @@ class Replies:
             self.columns(caller).failures.append(CallFailure(turn.id, code, outcome, message))
 
     def refuse(self, caller: Caller, call_id: int, code: ErrorCode, message: str) -> None:
-        """Fails a call that never became a turn; nothing was applied."""
+        """Fails a call that was rejected on arrival, before it got a `Turn`; nothing was applied."""
         self.columns(caller).failures.append(CallFailure(call_id, code, Outcome.NOT_APPLIED, message))
 
     # --- replies that wait for a commit
@@ -165,7 +165,7 @@ class Replies:
         )
 
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Holds a reply until the turn's write, or the opaque state that it read, has reached the write level."""
+        """Holds a reply until the turn's write, or the opaque state that it read, has reached its consistency level."""
         level = turn.write_level or activation.write_level
         has_ballot = activation.claim.has_ballot
         if has_ballot:
@@ -212,7 +212,7 @@ class Replies:
     def hold_seen_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int
     ) -> None:
-        """Holds a failed turn's error until the state that it read is confirmed, because the message may reveal it."""
+        """Holds a failed turn's error until the state that it read is committed, because the message may reveal it."""
         if not activation.claim.has_ballot:
             self.hold_failure(turn, code, message)
             return
@@ -220,7 +220,7 @@ class Replies:
         self.hold_seen(activation, turn, "", b"", now_ns=now_ns)
 
     def ticket(self, turn: Turn) -> Hashable:
-        """Returns a new commit ticket that holds only this turn."""
+        """Returns a new ticket: the id of a wait for the disk or a quorum, on which only this turn's reply depends."""
         self._ticket += 1
         ticket = ("runtime", self._ticket)
         self._held[ticket] = [turn]
@@ -229,7 +229,7 @@ class Replies:
     def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
         """Handles the turns whose write or read was preempted, or did not reach its consistency level in time.
 
-        Tickets of other components are ignored.
+        `ticket` identifies the request to the replica. Requests of other components are ignored.
         """
         for turn in self._held.pop(ticket, ()):
             if is_preempted:
@@ -256,11 +256,11 @@ class Replies:
 
     @property
     def are_open(self) -> bool:
-        """Whether any held reply has no ticket yet, so that `seal` must be called."""
+        """Whether any reply waits for a commit that has not been requested yet, so that `seal` must be called."""
         return bool(self._open)
 
     def seal(self) -> None:
-        """Puts all held replies that have no ticket under one new commit ticket. Complexity: O(1)."""
+        """Requests one commit to disk for all replies that have begun to wait since the last call. Complexity: O(1)."""
         if self._open:
             self._ticket += 1
             ticket = ("runtime", self._ticket)
@@ -269,7 +269,7 @@ class Replies:
             self._replica.barrier(ticket)
 
     def take_held(self, ticket: Hashable) -> list[Turn]:
-        """Removes and returns the turns that wait for a ticket. The caller of this method must end them."""
+        """Removes and returns the turns that wait for one request to the replica. The caller must end them."""
         return self._held.pop(ticket, [])
 
     def take_stamped(self) -> list[Turn]:
@@ -278,7 +278,7 @@ class Replies:
         return [turn for ticket in found for turn in self._held.pop(ticket)]
 
     def committed(self, ticket: Hashable) -> None:
-        """Releases the replies that waited for a ticket. Tickets of other components are ignored."""
+        """Sends the replies that waited for the commit that `ticket` identifies. Unknown tickets are ignored."""
         for turn in self._held.pop(ticket, ()):
             activation = turn.activation
             for written in turn.to_confirm:
@@ -307,7 +307,7 @@ class Replies:
             self.fail(turn, failure.code, failure.outcome, failure.message)
 
     def commit_failed(self, ticket: Hashable, reason: str) -> None:
-        """Fails the turns whose writes will never reach the disk. Tickets of other components are ignored."""
+        """Fails the turns whose writes will never reach the disk. Commits that no turn waits for are ignored."""
         message = f"the node's disk failed: {reason:.200}"
         for turn in self._held.pop(ticket, ()):
             outcome = Outcome.UNKNOWN if turn.has_written else Outcome.NOT_APPLIED

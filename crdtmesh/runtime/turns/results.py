@@ -1,7 +1,8 @@
 """Applies the result of a turn to the actor's state.
 
-For a CRDT state, the result's operations are applied to the view and the entry. For an opaque state, the new value is
-written to the register. If the actor has no stored state, the new value stays in the activation's memory.
+For a CRDT state, the result's operations are applied to the stored entry and to the snapshot that the turn ran on. For
+an opaque state, the new value is written to the register. If the actor has no stored state, the new value stays in the
+activation's memory.
 """
 
 from collections.abc import Sequence
@@ -56,7 +57,7 @@ class Cause:
         caller: the caller that waits for the call; None if nobody waits.
         call: the caller's id for the call.
         action: the name of the action; empty for an update through the state API.
-        extra: as in `messages.Call`.
+        extra: the call's optional fields, such as its metadata.
     """
 
     __slots__ = ("action", "call", "caller", "extra")
@@ -90,7 +91,7 @@ class Results:
         self._replies = replies
 
     def large_update(self, turn: Turn, changes: Operations) -> Update | None:
-        """Returns a turn's update of a CRDT state if it is large enough for a worker thread; otherwise None."""
+        """Returns a turn's update of a CRDT state if it is so large that a thread must compute it; otherwise None."""
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
@@ -209,8 +210,8 @@ class Results:
                 wall_ms=wall_ms,
             )
         except TailFull as full:
-            # The error is held until a majority has confirmed the state. By the time the caller retries, the earlier
-            # events can therefore be archived, which frees space in the value.
+            # Earlier events fill the state's value. The error is held until a majority has confirmed that value, so by
+            # the time the caller retries, these events can be moved out, which frees space in the value.
             self.show_failure(
                 activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
             )
@@ -226,7 +227,7 @@ class Results:
         return True
 
     def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-        """Adds the turn's outbox calls to the lineage. If the turn runs a durable task, also records it as applied."""
+        """Adds a turn's outbox calls to the state's metadata, and marks its own call as applied if that is durable."""
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
@@ -237,7 +238,7 @@ class Results:
         return lineage._replace(pins=self.pins.updated(activation.key, extra.guard, lineage.pins, written))
 
     def _revise(self, activation: Activation, is_written: bool, before: OpaqueState, wall_ms: int) -> None:
-        """Saves the state that a turn replaces as a revision, at most once per snapshot interval.
+        """Saves the state that a turn replaces as a restorable revision, at most once per `revision_interval_ms`.
 
         An initial state that was never stored is not saved.
         """
@@ -298,14 +299,14 @@ class Results:
     def show(
         self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds a turn's reply until the state that it reveals is confirmed."""
+        """Holds a turn's reply until the state that it reveals has reached its consistency level."""
         if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen(activation, turn, type_url, payload, now_ns=now_ns)
 
     def show_failure(
         self, activation: Activation, turn: Turn, code: ErrorCode, message: str, *, now_ns: int, wall_ms: int
     ) -> None:
-        """Holds a turn's error until the state that its message may reveal is confirmed."""
+        """Holds a turn's error until the state that its message may reveal has reached its consistency level."""
         if not activation.claim.has_ballot or self._write_adopted(activation, turn, wall_ms):
             self._replies.hold_seen_failure(activation, turn, code, message, now_ns=now_ns)
 
@@ -332,7 +333,7 @@ class Results:
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Fails a turn whose changes the node rejects, and with it the turns pipelined after it (rule 3 in `dispatch`).
+        """Fails a turn whose changes the node rejects, and the turns pipelined after it, which saw these changes.
 
         After a preemption or timeout, the outcome of a turn with an operation id is `unknown`, because an earlier
         attempt may have taken effect at another node.
@@ -353,7 +354,7 @@ class Results:
 
 
 def _decode(activation: Activation, view: Snapshot) -> tuple[int, OpaqueState, Lineage]:
-    """Decodes a snapshot of an opaque state into (version, state, lineage), and caches that in the activation."""
+    """Decodes a snapshot of an opaque state into (version, state, metadata), and caches that in the activation."""
     kept = opaque.current(view.store)
     state, lineage = opaque.from_plain(kept), opaque.lineage_of(kept)
     if view.is_hidden or is_nothing(kept):

@@ -2,8 +2,8 @@
 
 When a turn replaces the state, the old state is saved as a revision, at most once per snapshot interval of the actor.
 This corresponds to the snapshot that Spawn would have saved. Revisions are numbered from 1, and the current state has
-no number. They are stored by number in the same map as the losing siblings, under the key of the state. When the
-actor's limit is reached, the oldest revision is removed.
+no number. They are stored by number in the same map as the values that lost a write conflict, under the key of the
+state. When the actor's limit is reached, the oldest revision is removed.
 """
 
 from collections.abc import Mapping
@@ -14,13 +14,13 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 
 NUMBER_DIGITS_MAX: Final = 20
-"""Revision numbers must have fewer decimal digits than this. A number of 63 bits has at most 19."""
+"""The number of a revision (a saved earlier state) must have fewer digits than this. 63 bits need at most 19."""
 
 _PREFIX: Final = "revision "
 
 
 def keep(kept: Any, state: OpaqueState, most: int) -> list[Operation]:
-    """Returns the operations that add this state as the latest revision, and retain at most `most` revisions."""
+    """Returns the operations that add a state to the map of saved states (`kept`), and retain the latest `most`."""
     numbers = _numbers(kept)
     put = Operation("put", (f"{_PREFIX}{max(numbers, default=0) + 1}", opaque.to_plain(state)))
     return [put, *(Operation("remove", (f"{_PREFIX}{number}",)) for number in numbers[: len(numbers) + 1 - most])]
@@ -32,12 +32,12 @@ def number_in(payload: bytes) -> int:
 
 
 def all_of(kept: Any) -> list[tuple[int, OpaqueState]]:
-    """Returns all stored revisions with their numbers, oldest first."""
+    """Returns an actor's saved earlier states (revisions) from the stored map `kept`, numbered, oldest first."""
     return [(number, opaque.from_plain(kept[f"{_PREFIX}{number}"])) for number in _numbers(kept)]
 
 
 def find(kept: Any, number: int) -> OpaqueState | None:
-    """Returns the revision with this number; None if it is not stored."""
+    """Returns the saved earlier state with this revision number; None if the stored map `kept` lacks it."""
     name = f"{_PREFIX}{number}"
     return opaque.from_plain(kept[name]) if isinstance(kept, Mapping) and name in kept else None
 

@@ -1,4 +1,4 @@
-"""State access by the node itself: read actions, updates through the state API, and loading from a majority."""
+"""Access to actors' states that runs no handler: built-in reads, direct updates, and loading from a majority."""
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
@@ -38,7 +38,7 @@ from crdtmesh.runtime.turns.task_pins import Admission
 
 __all__ = ["StateAccess", "StateEncoder"]
 
-# The reply to a read action if the actor has no state yet.
+# The reply to a built-in read action, such as `get`, if the actor has no state yet.
 NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
 
 _UNREADABLE: Final = "the state could not be encoded; the node's log says why"
@@ -58,8 +58,9 @@ class StateAccess:
 
     Attributes:
         activations: the activations that have a stored state, by entry key.
-        displaced: multi-entry updates for which an activation is not ready. `Lifecycle` places them again.
-        loads: the activations that are loading their state, by ticket. The runtime removes them on completion.
+        displaced: multi-entry updates that wait until all their entries have a ballot. `Lifecycle` retries them.
+        loads: the activations that are loading their state, by the id of the request. The runtime removes them on
+            completion.
         has_ballots: all voters support ballots, so activations write under a ballot.
         pauses: the activations that are backing off before they request a ballot.
     """
@@ -136,7 +137,7 @@ class StateAccess:
         return opaque.NO_LINEAGE if entry is None else opaque.lineage_in(entry.store)
 
     def read_of(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> None:
-        """Answers a read action of an active actor with its state."""
+        """Answers a built-in read action, such as `get`, with the state of an active actor."""
         definition, key = activation.definition, activation.key
         if definition.state is StateKind.MERGED:
             assert key is not None
@@ -149,7 +150,7 @@ class StateAccess:
             self._results.show(activation, turn, state.type_url, state.data, now_ns=now_ns, wall_ms=wall_ms)
 
     def read(self, turn: Turn, key: EntryKey, *, now_ns: int) -> None:
-        """Answers a read action with a CRDT state, read locally or at the level that the call requests."""
+        """Answers a built-in read action with a CRDT state, read locally or at the call's consistency level."""
         level = None if (extra := turn.call[6]) is None else level_in(extra.metadata, READ_LEVEL_METADATA)
         if level is None or level.is_local:
             self._show(turn, self._replica.read(key), self._replies.hold)
@@ -185,7 +186,7 @@ class StateAccess:
         return self._encode_state(entry.key.type_name, entry.value())
 
     def apply(self, turn: Turn, update: Update, activation: Activation | None, *, now_ns: int, wall_ms: int) -> None:
-        """Applies an update from the state API. The entry's activation, if any, must have no turn in flight."""
+        """Applies a direct update (`State.Update`). If the entry is an actor's state, no turn may be in flight."""
         key = update.key
         self._replica.recent.cause = cause_of(turn)
         try:
@@ -222,7 +223,7 @@ class StateAccess:
         entry, type_url = result.entry, STATE_UNCHANGED
         if result.event is not None:
             type_url, turn.run, turn.has_written = STATE_CHANGED, result.event, True
-            if update.is_batch:  # the host copies are updated later, through the replica's change events
+            if update.is_batch:  # the hosts' cached states are updated later, by the replica's change events
                 self._record_written(agreed, turn, (entry, *result.others))
             elif activation is not None:
                 activation.account(result.touched, entry.version)
@@ -271,7 +272,7 @@ class StateAccess:
     def _screen_delivery(
         self, activation: Activation, turn: Turn, delivery: EventDelivery, *, now_ns: int, wall_ms: int
     ) -> bool:
-        """Checks the delivery of an event against a projection's offset. Returns False if the handler should run.
+        """Checks an event's number against the last that a projection applied. Returns False if its handler should run.
 
         Otherwise the turn is ended: a duplicate is acknowledged, an event that is out of order is refused, and an event
         that is marked to be skipped only advances the offset.
@@ -310,7 +311,7 @@ class StateAccess:
         self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
 
     def restore(self, turn: Turn, activation: Activation, *, now_ns: int, wall_ms: int) -> bool:
-        """Replaces an opaque state by a revision, and saves the replaced state as a new revision.
+        """Resets an actor's state to a saved earlier revision, and saves the replaced state as a new revision.
 
         Returns:
             True on success. Otherwise the turn has failed, and the state is unchanged.
@@ -347,7 +348,7 @@ class StateAccess:
     def _hold(
         self, turn: Turn, key: EntryKey, level: Level | None, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Holds a turn's reply until its write, or the earlier write that it duplicates, has reached the level."""
+        """Holds a turn's reply until its write, or the earlier write that it duplicates, has reached `level`."""
         if level is None or level.is_local:
             self._replies.hold(turn, type_url, payload)
         else:
@@ -356,7 +357,7 @@ class StateAccess:
     def _as_written(self, update: Update, agreed: Mapping[EntryKey | None, Activation], wall_ms: int) -> Update:
         """Returns the update with each operation on an opaque state converted to a `set` of the full stored value.
 
-        The stored value includes the write's stamp, without which it would lose to the current value.
+        The stored value includes the write's ballot and number, without which it would lose to the current value.
         """
         parts: list[Part] = []
         inside: list[EntryKey] = []
@@ -384,7 +385,7 @@ class StateAccess:
         return [self.activations[each] for each in self.ballot_keys(update) if each in self.activations]
 
     def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
-        """Ensures that the entry's system has voters; see `RegisterUpdates.ensure_voters`."""
+        """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested."""
         self._registers.ensure_voters(key, wall_ms=wall_ms)
 
     def _record_written(
@@ -401,9 +402,9 @@ class StateAccess:
                     turn.stamp = activation.claim.stamp
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
-        """Stamps the `set` operations of a writer that has no ballot with the current value's ballot and next number.
+        """For a writer that has no ballot, adds the current value's ballot and next write number to each `set`.
 
-        A value without a stamp would lose to the current value.
+        A value without a ballot would lose to the current value.
         """
         if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations

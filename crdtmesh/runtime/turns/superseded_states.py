@@ -13,7 +13,9 @@ from crdtmesh.runtime.turns import revisions
 
 
 def save_superseded(replica: Replica, key: EntryKey, operations: Sequence[Operation], *, wall_ms: int) -> None:
-    """Updates the map of superseded states. If it is full, evicts the oldest revisions, then the oldest siblings.
+    """Updates the map of an actor's earlier states (revisions) and of the values that lost a write conflict.
+
+    If the map is full, evicts the oldest revisions, then the oldest lost values.
 
     Raises:
         CrdtError, ReplicationError: the replica refused the update, and eviction could not help.
@@ -41,7 +43,7 @@ def _apply_evicting(replica: Replica, key: EntryKey, operation: Operation, wall_
 
 
 def _oldest(kept: object) -> str | None:
-    """Returns the map key to evict next. The key of a losing sibling starts with its time, so keys sort by age."""
+    """Returns the key to evict: the oldest revision, else the oldest lost value, whose key starts with its time."""
     if not isinstance(kept, Mapping) or not kept:
         return None
     return revisions.oldest(kept) or min(kept)

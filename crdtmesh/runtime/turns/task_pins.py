@@ -30,7 +30,7 @@ from crdtmesh.runtime.registry.records import Activation
 ORPHAN_S: Final = 600
 
 PINS_MAX: Final = 4_096
-"""The most deduplication records (pins) that one state holds. Beyond this, the oldest are dropped.
+"""The most records of applied durable calls and messages (*pins*) in a state. Beyond this, the oldest are dropped.
 
 This is far above the few hundred pins that a node can leave behind when it stops.
 """
@@ -38,8 +38,8 @@ This is far above the few hundred pins that a node can leave behind when it stop
 STATES_MAX: Final = 65_536
 """The most states for which `TaskPins` keeps bookkeeping in memory; the least recently used are forgotten.
 
-Forgetting is safe. The node only has to catch up with a majority before that state's next task, and the pins that were
-ready to be dropped stay in the state until they count as orphans.
+Forgetting is safe. The node only has to catch up with a majority before that state's next task, and the deduplication
+records that were ready to be dropped stay in the state for at least `ORPHAN_S`.
 """
 
 _MARK_BYTES: Final = 8
@@ -53,7 +53,7 @@ class Admission(enum.Enum):
 
     RUN = enum.auto()
     WAIT = enum.auto()
-    """The node must first fetch the latest task removals from a majority, because the task may already be done."""
+    """The node must first catch up with a majority, because another node may have completed and removed the task."""
     SKIP = enum.auto()
     """The state has already applied the task, so it is acknowledged without running again."""
     DROP = enum.auto()
@@ -105,7 +105,7 @@ class TaskPins:
         return list(waiting)
 
     def release(self, state: EntryKey, pin: bytes) -> None:
-        """Allows a task's deduplication record to be dropped. That happens when the state applies its next task."""
+        """Lets a state drop the deduplication record of a finished durable call or message with its next such call."""
         self._of(state).released.add(pin)
 
     def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
@@ -115,7 +115,7 @@ class TaskPins:
         anywhere.
 
         Args:
-            stamp: the stamp of the write. If pins are dropped, the new mark is derived from it.
+            stamp: the write's ballot and number. If pins are dropped, a hash of it is stored to signal that.
         """
         known, now_s = self._of(state), self._kernel.wall_ms // 1_000
         mark = pins[:_MARK_BYTES] or _NO_MARK

@@ -1,4 +1,4 @@
-"""Archiving: moves events from the tail in an actor's state to companion entries (`blocks`).
+"""Archiving: moves an actor's events from its state, which embeds the latest ones, to separate entries (`blocks`).
 
 1. An event is written in the same value as the state that its turn produced.
 2. Only events that a majority has confirmed are archived. Otherwise:
@@ -31,12 +31,12 @@ CHECKS_PER_RETENTION: Final = 64
 CHECK_MS_MIN: Final = 1_000
 CHECK_MS_MAX: Final = 3_600_000
 
-# The most expired events that are truncated at once. The host replays them to compute the base snapshot, which blocks
+# The most expired events that are truncated at once. The host replays them into a snapshot of the state, which blocks
 # the actor's other calls for about 50 ms.
 FOLDED_MAX: Final = 4_096
 
-# If the unarchived events in a state exceed this size, the actor's turns are no longer pipelined. Pipelined turns can
-# add 2 MiB of events, which might not fit into the state's value (3 MiB) on top of a large backlog.
+# If the events that are still embedded in an actor's state exceed this size, the actor's turns are no longer pipelined.
+# Pipelined turns can add 2 MiB of events, which might not fit into the state's value (3 MiB) on top of a large backlog.
 LARGE_TAIL_BYTES: Final = 128 * 1024
 
 
@@ -46,19 +46,19 @@ def check_interval_ms(history_ms: int) -> int:
 
 
 class ArchiveProgress:
-    """One activation's progress in moving its actor's events from the state to blocks, and in deleting expired events.
+    """One activation's progress in moving its actor's events out of the state's value, and in deleting expired events.
 
     Attributes:
-        life: the history's generation.
+        life: the history's generation, which changes if the actor is deleted and recreated.
         confirmed: events up to this sequence number are in a value that a majority has confirmed.
         latest: what the activation's latest write contains.
-        beginning: the base snapshot that the next write stores.
+        beginning: the base snapshot (the state at the truncation point) that the next write stores.
         cut: the next write truncates the history up to this sequence number.
         begun: a majority has confirmed the truncation up to this sequence number.
         check_ns: the monotonic time of the next check for expired events.
         unfolded: the host must fold the events up to this sequence number into a base snapshot; 0 for none.
-        is_large: the tail of the latest write exceeds LARGE_TAIL_BYTES.
-        may_split: all nodes can read parts that have an entry of their own.
+        is_large: the events embedded in the latest write exceed LARGE_TAIL_BYTES.
+        may_split: all nodes can read a block of events that is split over several entries.
     """
 
     __slots__ = (
@@ -85,11 +85,11 @@ class ArchiveProgress:
         self._cleared = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
-        """Prepares the next write of a state: archives confirmed events and applies any pending truncation.
+        """Prepares a state's next write: moves out the events that a majority has, and truncates expired events.
 
         Returns the events that stay embedded in the state, and the changes to the entries that hold archived events.
 
-        Complexity: O(1) for most writes. Archives a part every PART events, and packs a block every BLOCK events.
+        Complexity: O(1) for most writes. Events are moved out PART at a time, and compressed BLOCK at a time.
         """
         companions: list[Part] = []
         if self.beginning is not None:
@@ -116,9 +116,9 @@ class ArchiveProgress:
 
         Args:
             history_ms: the retention time.
-            is_folded: the state is built from the events, so the host computes a base snapshot first.
+            is_folded: the state is built from the events, so the host first replays them into a snapshot.
 
-        Complexity: O(log(events)) blocks, and one page of expired events.
+        Complexity: reads O(log(events)) blocks of events, and at most FOLDED_MAX expired events.
         """
         begin, before_ms, place = tail_in(replica, state).begin, now_ms - history_ms, 0
         last = last_event_before(replica, state, before_ms)
@@ -141,12 +141,12 @@ class ArchiveProgress:
 
 
 class UnconfirmedEvents(NamedTuple):
-    """The history events that one write of a state contains. They may be archived once a majority has that write.
+    """The history events embedded in one write of a state. They may be moved out once a majority has that write.
 
     Attributes:
         progress: the progress of the activation that wrote.
         last: the sequence number of the write's last event.
-        begin: the write's truncation point.
+        begin: the sequence number up to which the write truncates the history.
     """
 
     progress: ArchiveProgress

@@ -1,4 +1,4 @@
-"""Blocks: the archived events of a history, in companion entries of the actor's state.
+"""Blocks: the older events of an actor's history, stored in companion entries (hidden entries of its state).
 
     LIFE               the parts of the block that is not full yet: {part number: compressed events}
     LIFE.NUMBER        a full block, compressed
@@ -31,7 +31,7 @@ from crdtmesh.runtime.state.history.events import Event, columns_of, event_of
 from crdtmesh.runtime.state.history.tail import PART, Tail
 
 BLOCK: Final = 256
-"""The number of events in a full block."""
+"""The number of an actor's events that are compressed together into one stored entry, a *block*."""
 
 PARTS: Final = BLOCK // PART
 
@@ -40,29 +40,29 @@ PARTS: Final = BLOCK // PART
 CLEARED_MAX: Final = 32
 
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
-"""Separates the key of a state from the name of a companion entry that holds its events."""
+"""In the key of an entry that holds an actor's events, separates the key of the actor's state from the rest."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
-"""Occurs in the key of an entry that holds a single part (16 events), because its block was too large for one entry."""
+"""Occurs in the key of an entry that holds only 16 events, because their block of 256 was too large for one entry."""
 
-# The parts of a block share one entry up to this compressed size; beyond it, each part gets its own entry. The entry is
-# written together with the state, which may take 3 of the 4 MiB that a write allows.
+# The parts (16 events each) of a block share one entry up to this compressed size; beyond it, each part gets its own
+# entry. The entry is written together with the state, which may take 3 of the 4 MiB that a write allows.
 SHARED_BYTES_MAX: Final = 384 * 1024
 
 OPEN_TYPE: Final = "LWWMap"
 BLOCK_TYPE: Final = "FWWRegister"
 
-# The limit on the decompressed size of a block, as a guard against corrupt data. The size of real events is already
-# bounded, because they were once embedded in a state.
+# The limit on the decompressed size of a block of events, as a guard against corrupt data. The size of real events is
+# already bounded, because they were once embedded in a state.
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-# The first byte of zlib data, which distinguishes compressed parts from the uncompressed parts of earlier releases. An
-# uncompressed part starts with a timestamp, and this byte would mean 0.12 s after 1970.
+# The first byte of zlib data, which distinguishes compressed events from the uncompressed events of earlier releases.
+# Uncompressed events start with a timestamp, and this byte would mean 0.12 s after 1970.
 _COMPRESSED: Final = b"x"
 
-# The preset zlib dictionary. Parts are small, and would be a seventh larger without it. It is part of the stored
-# format, so it must not change.
+# The preset zlib dictionary. Events are compressed only 16 at a time, and would be a seventh larger without it. It is
+# part of the stored format, so it must not change.
 _WORDS: Final = b'localtype.googleapis.com/spawn.JSONType{"": "","":""}\xcf\x00\x00\x01'
 
 
@@ -104,7 +104,7 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """Returns up to `most` events of a block, starting `last` events before its end; none if it is malformed."""
+    """Returns up to `most` events of a compressed block, from `last` events before its end; none if it is malformed."""
     if not isinstance(kept, bytes):
         return []
     try:
@@ -125,18 +125,18 @@ def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
 
 
 def open_parts(entry: EntryView | None) -> dict[int, bytes]:
-    """Returns the encoded events of the block that is not full yet, by part number."""
+    """Returns the encoded events that do not fill a block yet, in groups of `PART` events, by group number."""
     return {number: part_of(kept) for number, kept in numbered(entry).items()}
 
 
 def _compressed(part: bytes) -> bytes:
-    """Compresses the encoded events of a part for storage."""
+    """Compresses one part (`PART` encoded events) for storage."""
     found = zlib.compressobj(zdict=_WORDS)
     return found.compress(part) + found.flush()
 
 
 def part_of(kept: object) -> bytes:
-    """Returns the encoded events of a stored part. Parts that earlier versions wrote are not compressed."""
+    """Decompresses one stored part (`PART` encoded events). Parts that earlier versions wrote are not compressed."""
     if not isinstance(kept, bytes):
         return b""
     try:
@@ -170,8 +170,8 @@ def archive_changes(
             events = b"".join([part_of(waiting.pop(number)) for number in numbers])
             own.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
     if may_split and sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
-        # An earlier release may have left up to 4 MiB of parts in this entry, more than one write can copy. The old
-        # parts are therefore moved out over several writes.
+        # An earlier release may have left up to 4 MiB of events in the unfinished block's entry, more than one write
+        # can copy. These events are therefore moved out over several writes.
         copied_bytes = 0
         for number in sorted(waiting):
             if number in new or copied_bytes < SHARED_BYTES_MAX:
@@ -183,7 +183,7 @@ def archive_changes(
 
 
 def truncation_changes(replica: Replica, state: EntryKey, life: int, begin: int) -> list[Part]:
-    """Returns the next batch of changes that remove data before a truncation point; empty if no such data is left."""
+    """Returns the next changes that remove a history's events and snapshots before `begin`; empty if none are left."""
     changes: list[Part] = []
     over = [place for place in numbered(replica.read(beginnings_key(state, life))) if place < begin]
     cut = [number for number in numbered(replica.read(open_key(state, life))) if (number + 1) * PART <= begin]
@@ -195,7 +195,7 @@ def truncation_changes(replica: Replica, state: EntryKey, life: int, begin: int)
 
 
 def truncated_entries(replica: Replica, state: EntryKey, life: int, begin: int) -> list[EntryKey]:
-    """Returns the remaining entries of the blocks before a truncation point, oldest first.
+    """Returns the entries that still hold whole blocks of expired events (up to number `begin`), oldest first.
 
     Remove them in this order. This function searches backward and stops at the first missing block, so it would never
     find older blocks behind a hole.

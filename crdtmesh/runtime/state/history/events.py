@@ -9,7 +9,7 @@ from crdtmesh.crdts.errors import CodecError
 METADATA_SEPARATOR: Final = "\0"
 """In `Event.caller`, separates the caller's name from the call's metadata (JSON).
 
-Only Spawn's sourceable actors, whose events record the state after each turn, store the metadata.
+The metadata is stored only for actors whose events record the state after each turn ("sourceable" in Spawn).
 """
 
 
@@ -18,7 +18,7 @@ class Event(NamedTuple):
 
     Attributes:
         at_ms: when its turn ended, in Unix milliseconds, by the clock of the node that ran it.
-        caller: the actor, user or forwarding node that made the call; empty for the node itself.
+        caller: the actor, client or forwarding node that made the call; empty for the node itself.
         action: the action that ran.
         name: the kind of event that the action emitted; empty if the event records the call or the state.
         type_url, payload: the emitted event, the call's argument or the state, as the fields of a protobuf Any.
@@ -33,7 +33,7 @@ class Event(NamedTuple):
 
     @property
     def caller_name(self) -> str:
-        """The caller without the metadata."""
+        """The caller's name, without the call's metadata that may be appended to it."""
         return self.caller.partition(METADATA_SEPARATOR)[0]
 
     @property

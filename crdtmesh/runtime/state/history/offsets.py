@@ -31,7 +31,10 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""How many offsets a projection embeds in its state (2 kB). Beyond this, the oldest move to entries of their own."""
+"""How many offsets (positions in the histories of the actors that it follows) a projection embeds in its state.
+
+They take 2 kB. Beyond this, the oldest move to entries of their own.
+"""
 
 MOVED_AT_ONCE: Final = 32
 """The most offsets that one write copies from a projection's state to entries of their own.
@@ -57,9 +60,10 @@ offset that was moved out of the state (0 for none).
 """
 
 _NOTE: Final = Struct(f">{SOURCE_BYTES}sQQQ")
-"""One embedded offset, or *note*: the source's hash, the generation of its history, the offset, and a note number.
+"""A *note*: the record, embedded in a projection's state, of how far it has read one actor's events.
 
-Each update of an offset gets the next note number, and notes are stored in that order.
+Its fields are a hash of that actor and the handler, the generation of the actor's history, the offset, and a note
+number. Each update of an offset gets the next note number, and notes are stored in that order.
 """
 
 
@@ -67,7 +71,7 @@ class EventDelivery(NamedTuple):
     """Identifies one delivery of an event to a projection.
 
     Attributes:
-        source: identifies the source and the action that receives its events.
+        source: a hash of the actor that emitted the event and the action that receives it.
         before: the sequence number of the preceding event; 0 for the first event that the projection gets.
         place: the event's sequence number.
         ballot: the counter of the ballot under which `before` was read from a quorum; 0 if no read was needed.
@@ -97,15 +101,16 @@ def delivery_in(operation_id: str) -> EventDelivery | None:
 
 
 def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
-    """Returns a projection's offset in one history, and whether the offset is certain.
+    """Returns the number of the last event that a projection has applied from one actor, and whether it is certain.
 
-    It is uncertain if it may have been moved to a companion entry, of which other nodes may have a newer version. The
-    offset is None if the projection has already applied events of a later generation.
+    This offset is uncertain if it may have been moved from the state to an entry of its own, of which other nodes may
+    have a newer version. The offset is None if the projection has already applied events from a later generation
+    (`life`) of that actor.
 
     Args:
         state: the entry of the projection's state.
         places: the offsets that are embedded in its value.
-        source: identifies the source and the receiving action.
+        source: a hash of the followed actor and the receiving action.
     """
     if at := _find(places, source):
         _, noted, place, _ = _NOTE.unpack_from(places, at)
@@ -118,7 +123,7 @@ def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, l
 
 
 def offset_key(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
-    """Returns the key of the entry that holds a projection's offset for one source, once it is no longer embedded."""
+    """Returns the key of the entry to which a projection's offset for one followed actor is moved from its state."""
     own, _ = _HEAD.unpack_from(places)
     return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
 
@@ -132,7 +137,7 @@ def generation_of(places: bytes) -> int:
 
 
 def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
-    """Returns all offsets of a projection, by source hash and generation of the source's history.
+    """Returns all offsets of a projection, by (hash of the followed actor and handler, generation of its history).
 
     Complexity: O(offsets of all projections).
     """
@@ -149,7 +154,7 @@ def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[
 
 
 def with_delivery(places: bytes, delivery: EventDelivery, *, life: int) -> bytes:
-    """Returns the embedded offsets after one more event was applied.
+    """Returns the offsets that are embedded in a projection's state, after it has applied one more event.
 
     Args:
         places: the embedded offsets; empty if there are none yet.
@@ -162,7 +167,7 @@ def with_delivery(places: bytes, delivery: EventDelivery, *, life: int) -> bytes
 
 
 def _find(places: bytes, source: bytes) -> int:
-    """Returns the byte position of a source's record in the embedded offsets, or 0 if it has none."""
+    """Returns the byte position of a followed actor's record in a projection's encoded offsets; 0 if it has none."""
     at = places.find(source, _HEAD.size)
     while at > 0 and (at - _HEAD.size) % _NOTE.size:
         at = places.find(source, at + 1)
@@ -176,7 +181,7 @@ class OffsetProgress:
 
     Attributes:
         confirmed: notes up to this number are in a value that a majority has confirmed.
-        kept: notes up to this number are in companion entries at a majority.
+        kept: notes up to this number are in entries of their own at a majority.
         latest: the note numbers that the activation's latest write covers.
     """
 
@@ -204,7 +209,7 @@ class OffsetProgress:
         return places, parts
 
     def _without_kept(self, places: bytes) -> bytes:
-        """Returns the embedded offsets without those that a majority now has in entries of their own."""
+        """Returns a projection's embedded offsets without those that a majority now has in entries of their own."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
         while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
@@ -225,8 +230,8 @@ class UnconfirmedOffsets(NamedTuple):
 
     Attributes:
         progress: the progress of the activation that wrote.
-        last: the number of the last note in the write.
-        copied: the number of the last note that the write copied to a companion entry; 0 if it copied none.
+        last: the update number of the most recently updated offset in the write.
+        copied: the update number of the last offset that the write copied to an entry of its own; 0 for none.
     """
 
     progress: OffsetProgress

@@ -1,4 +1,4 @@
-"""Reads an actor's events after a sequence number, from the blocks and from the tail.
+"""Reads an actor's events after a sequence number, both archived events and those still embedded in its state.
 
     place = 0
     while page := events_after(replica, key, place, most=256).events:
@@ -37,12 +37,13 @@ from crdtmesh.runtime.state.history.blocks import (
 from crdtmesh.runtime.state.history.events import Event, decoded
 from crdtmesh.runtime.state.history.tail import NO_EVENTS, PART, Tail
 
-# A page ends once its payloads exceed this size, so that reading large events holds up the node only briefly.
+# A page of an actor's events ends once its payloads exceed this size, so that reading large events holds up the node
+# only briefly.
 PAGE_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class EventsLost(NamedTuple):
-    """Notice that events are about to be truncated or deleted.
+    """Notice that an actor's events are about to be deleted, so projections that have not read them will miss them.
 
     Attributes:
         state: the entry of their actor's state.
@@ -114,7 +115,7 @@ def base_snapshot_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str
 
 
 def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
-    """Returns the keys of all entries that hold an actor's archived events and base snapshots."""
+    """Returns the keys of all entries that hold an actor's older events, and snapshots of its earlier states."""
     tail = tail_in(replica, state)
     keys = truncated_entries(replica, state, tail.life, tail.begin)
     for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1):
@@ -124,7 +125,10 @@ def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
 
 
 def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
-    """Whether a history has events older than `at_ms`, or truncated data left to remove. Complexity: O(1) blocks."""
+    """Whether a history has events older than `at_ms`, or expired events whose entries have yet to be removed.
+
+    Complexity: reads O(1) blocks of events.
+    """
     view = replica.peek(state)
     tail = NO_EVENTS if view is None else opaque.lineage_in(view.store).events
     if not tail.last:
@@ -153,9 +157,10 @@ def last_event_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
 
 
 def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
-    """Returns the events after `place` from one block or from the tail; none if this node lacks them.
+    """Returns the events after number `place`, from one archived block or from those embedded in the state (`tail`).
 
-    `most` is the number of events wanted. The open block is read in whole parts, so a few more may be returned.
+    Returns none if this node lacks them. An unfinished block is read `PART` events at a time, so a few more than `most`
+    may be returned.
     """
     if place >= tail.first - 1:
         return decoded(b"".join(tail.parts))[place - tail.first + 1 :][:most]
@@ -171,7 +176,7 @@ def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most:
         events = decoded(part_of(parts.get(number) if own is None else own.value()))
         if not events:
             break
-        # A part may lack its first events, if the history was truncated before the part was archived. Its end is always
-        # aligned, so the position is counted from there.
+        # A part (a group of `PART` events) may lack its first events, if the history was truncated before the part was
+        # archived. Its end is always aligned, so the position is counted from there.
         found += events if found else events[place - (number + 1) * PART + len(events) :]
     return found

@@ -22,7 +22,7 @@ UPDATED: Final = "crdtmesh.update"
 EVENT_BYTES_MAX: Final = 32 * 1024
 """The largest payload of a history event.
 
-It must be small, because every write of the state repeats the unarchived events, about 80 in the worst case.
+It must be small, because the latest events, about 80 in the worst case, are embedded in every write of the state.
 """
 
 UPGRADE_NEEDED: Final = (
@@ -40,7 +40,7 @@ class Emitted(NamedTuple):
 
 
 class BaseSnapshot(NamedTuple):
-    """The state after the event with sequence number `place`, as the fields of a protobuf Any."""
+    """An actor's state after event number `place`, as a protobuf Any. It replaces the expired events up to there."""
 
     place: int
     type_url: str
@@ -61,7 +61,7 @@ def recorded(
     ballot: Ballot,
     wall_ms: int,
 ) -> Lineage:
-    """Returns a state's lineage with the events of one more turn appended.
+    """Appends a turn's history events to the metadata that is embedded in the actor's state (`Lineage`).
 
     Args:
         lineage: the lineage of the state that the turn saw.

@@ -27,8 +27,9 @@ from crdtmesh.replication.update import Part
 
 ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"
 
-# The most rows that one write moves from the state to entries of their own. Together with the offsets that it moves,
-# they stay below COMPANIONS_PER_EVENT_MAX, so the write remains one atomic replication event.
+# The most rows of a view table that one write moves from a projection's state to entries of their own. Together with
+# the offsets that it moves, they stay below COMPANIONS_PER_EVENT_MAX, so the write remains one atomic replication
+# event.
 MOVED_MAX: Final = 16
 
 _ID_BYTES: Final = 16
@@ -49,7 +50,10 @@ class ViewTable(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A row of a projection's view table. `serial` and `created_ms` are the revision and time of its first version."""
+    """A row of a projection's view table: one state that the projection has returned.
+
+    `revision` numbers the table's writes. `serial` and `created_ms` are the revision and time of the row's insertion.
+    """
 
     id: str
     revision: int
@@ -64,14 +68,14 @@ _FIELDS: Final = 7
 
 
 class RowLog(NamedTuple):
-    """The part of a table that is embedded in the projection's state.
+    """The part of a projection's view table that is embedded in its state.
 
     Attributes:
         epoch: the counter of the ballot under which the table was started.
-        key_field: as in `ViewTable`.
-        revision: the revision of the latest row.
+        key_field: the field that identifies a row; empty if every state is a new row.
+        revision: the number of row writes so far.
         is_partial: the projection has returned states that are not in the table.
-        pending: the rows that have not been moved yet, oldest first.
+        pending: the rows that have not yet been moved to entries of their own, oldest first.
     """
 
     epoch: int
@@ -82,8 +86,8 @@ class RowLog(NamedTuple):
 
     def to_plain(self) -> PlainValue:
         """Returns the stored form."""
-        # Every write of the state encodes all pending rows again, so speed matters: they are flattened and packed with
-        # a single call into C.
+        # Every write of the projection's state encodes all embedded rows again, so speed matters: they are flattened
+        # and packed with a single call into C.
         packed = pack_flat([field for row in self.pending for field in row])
         return [self.epoch, self.key_field, self.revision, self.is_partial, packed]
 
@@ -120,7 +124,7 @@ def row_key(state: EntryKey, epoch: int, row_id: str) -> EntryKey:
 
 
 def find_row(replica: Replica, state: EntryKey, log: RowLog, row_id: str) -> Row | None:
-    """Returns the latest version of a row that this node has."""
+    """Returns this node's latest version of a row of a projection's view table, or None."""
     for row in log.pending:
         if row.id == row_id:
             return row
@@ -130,7 +134,7 @@ def find_row(replica: Replica, state: EntryKey, log: RowLog, row_id: str) -> Row
 def _moved_row(replica: Replica, key: EntryKey) -> Row | None:
     entry = replica.peek(key)
     latest: Row | None = None
-    # Two activations may have moved different versions concurrently. The register keeps both.
+    # Two activations may have stored different versions of the row concurrently. The register keeps both.
     for cell in () if entry is None else entry.store.values():
         row = _row_of(decoded(cell))
         if row is not None and (latest is None or row.revision > latest.revision):
@@ -141,7 +145,7 @@ def _moved_row(replica: Replica, key: EntryKey) -> Row | None:
 def upserted(
     replica: Replica, state: EntryKey, log: RowLog, table: ViewTable, value: tuple[str, bytes], now_ms: int
 ) -> RowLog:
-    """Inserts or updates the row for a state (`value`: type URL and bytes), and returns the new log."""
+    """Upserts a projection's state (`value`: type URL and bytes) into its view table. Returns the updated `log`."""
     revision = log.revision + 1
     key = table.key_of(*value) if table.key_field else revision.to_bytes(8, "big")
     row_id = blake2b(key, digest_size=_ID_BYTES).hexdigest()
@@ -156,7 +160,7 @@ class RowProgress:
     """One activation's progress in moving view rows from a projection's state to entries of their own.
 
     Attributes:
-        confirmed: rows up to this revision are in a value that a majority has confirmed.
+        confirmed: rows up to this revision (the table's write counter) are in a value that a majority has confirmed.
         latest: what the activation's latest write contains.
     """
 
@@ -185,7 +189,10 @@ class RowProgress:
 
 
 class UnconfirmedRows(NamedTuple):
-    """The view rows that one write contains, up to `revision`. They may be moved out once a majority has the write."""
+    """The view rows, up to `revision`, that one write embeds in a projection's state.
+
+    They may be moved to entries of their own once a majority has that write.
+    """
 
     progress: RowProgress
     revision: int

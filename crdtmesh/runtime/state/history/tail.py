@@ -30,9 +30,9 @@ class Tail(NamedTuple):
         life: the history's generation. It increases if the actor is deleted and recreated.
         begin: events up to this sequence number were truncated; 0 for none.
         last: the sequence number of the latest event. The first event has number 1.
-        parts: the latest events, encoded.
+        parts: the latest events, encoded in groups that end at multiples of `PART`.
         latest: the latest event, if it is known. The next event omits the fields that it shares with this one, which
-            typically shrinks the tail to a third.
+            typically shrinks the encoded events to a third.
     """
 
     life: int = 0
@@ -53,7 +53,7 @@ class Tail(NamedTuple):
         return sum(map(len, self.parts))
 
     def followed_by(self, events: Sequence[Event]) -> "Tail":
-        """Returns the tail with these events appended."""
+        """Returns a copy with these events appended."""
         life, begin, last, parts, latest = self
         for event in events:
             if last % PART and parts:
@@ -70,16 +70,16 @@ class Tail(NamedTuple):
         return list(enumerate(self.parts[:count], first)) if count > 0 else []
 
     def without(self, up_to: int) -> "Tail":
-        """Returns the tail without the parts that `full_parts` returns for `up_to`, for use after archiving them."""
+        """Returns a copy without the full groups of `PART` events up to number `up_to`, once they are archived."""
         count = len(self.full_parts(up_to))
         return self._replace(parts=self.parts[count:]) if count else self
 
     def beginning_at(self, place: int) -> "Tail":
-        """Returns the tail truncated up to and including a sequence number."""
+        """Returns a copy without the events up to and including sequence number `place`."""
         tail = self.without(place)
         behind = place - tail.first + 1
         parts = tail.parts
-        if behind > 0 and parts:  # the truncation point is within the first part
+        if behind > 0 and parts:  # `place` is within the first group of events
             events = decoded(parts[0])[behind:]
             parts = (*Tail().followed_by(events).parts, *parts[1:]) if events else parts[1:]
         return Tail(tail.life, place, tail.last, parts)
@@ -93,11 +93,11 @@ class Tail(NamedTuple):
 
 
 NO_EVENTS: Final = Tail()
-"""The tail of an actor that has no history, or no events yet."""
+"""The latest events (`Tail`) of an actor that has no history, or no events yet."""
 
 
 def tail_of(kept: object) -> Tail:
-    """Parses the stored form of a tail. Returns NO_EVENTS if it is malformed."""
+    """Parses the latest events that are embedded in an actor's state. Returns NO_EVENTS if it is malformed."""
     if not isinstance(kept, bytes) or len(kept) < _HEAD.size:
         return NO_EVENTS
     life, begin, last = _HEAD.unpack_from(kept)
