@@ -2,7 +2,7 @@
 
 A *task* is written once, with the state of the turn that requested it, and is then only removed. Every node stores all
 tasks. Calls and messages share one delivery core. Jobs (`jobs`) have their own owners and slots, but use the same
-lease, retry decision and dead letters.x
+lease, retry decision and dead letters.
 
     task            `ScheduledCall`, `TaskList`, and the `Source` protocol
     scheduler       due times; routes changed entries to the other components

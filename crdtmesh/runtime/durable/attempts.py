@@ -38,7 +38,7 @@ class Failures:
         attempts: how many executions count toward the retry policy.
         losses: how many hosts died while it was in flight.
         reason: how its last execution failed.
-        retry_ns: when its pause ends; 0 if it is not pausing.
+        retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
         is_transient: its last failure was transient, so the pause ends early if a host connects or leaves.
     """
 
@@ -53,7 +53,7 @@ class Failures:
 
 
 class Attempts:
-    """The failure records and retry times of the tasks that have failed at this node and are still stored."""
+    """The failure counts and retry times of the stored calls and messages that have failed at this node."""
 
     def __init__(self) -> None:
         self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
@@ -83,7 +83,7 @@ class Attempts:
         return actor in self._by_actor
 
     def forget(self, key: EntryKey) -> None:
-        """Forgets a task that has ended."""
+        """Drops the failure record of a call or message that has ended."""
         failures = self._failures.pop(key, None)
         if failures is not None:
             self._by_actor[failures.task.actor] -= 1
@@ -101,7 +101,7 @@ class Attempts:
         return None if position is None else lost[position]
 
     def pause(self, failures: Failures, until_ns: int) -> None:
-        """Pauses a task until `until_ns`, after which `due` returns it."""
+        """Delays a task's next attempt until `until_ns`, after which `due` returns the task."""
         failures.retry_ns = until_ns
         heappush(self._pauses, (until_ns, failures.task.key))
 
@@ -117,7 +117,7 @@ class Attempts:
         heapify(self._pauses)
 
     def due(self, most: int, now_ns: int) -> list[Failures]:
-        """Returns the tasks whose pause has ended."""
+        """Returns the failure records of up to `most` tasks whose retry is due."""
         found: list[Failures] = []
         while self._pauses and self._pauses[0][0] <= now_ns and len(found) < most:
             until_ns, key = heappop(self._pauses)

@@ -41,11 +41,11 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.work_counts import WorkCount
 
-# The timeout of a request to a peer. A peer that does not respond in time is left out of the list.
+# The timeout of a request to a peer. A peer that does not respond in time is left out when calls are listed.
 PEER_TIMEOUT_MS: Final = 2_000
 
 # The payload prefixes that select what a `CALLS` command asks another node to do. An older node does not know them: it
-# reads the payload as the id of a stuck projection, finds none, and returns its usual list of calls.
+# reads the payload as the id of a projection's failing event to retry, finds none, and returns its usual list of calls.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -54,7 +54,7 @@ _ALL: Final = ActorAddress("", CALLS)
 
 
 class CallCommands:
-    """Executes operator commands for durable work at one node."""
+    """Executes the commands that list, retry, drop or cancel durable calls, and that create cron schedules."""
 
     def __init__(
         self,
@@ -82,7 +82,10 @@ class CallCommands:
         return self._list.counts()
 
     def list(self, caller: CallerId, call_id: int, count: int, selection: Selection = EVERYTHING) -> None:
-        """Replies with an encoded plain value: the number of selected rows, and at most `count` `ListedCall`s."""
+        """Lists the mesh's durable work: replies with the number of selected rows, and at most `count` of them.
+
+        The reply is an encoded plain value, and each row is a `ListedCall`.
+        """
         if (turn := self._admit(caller, call_id)) is None:
             return
         found = self._list.local_report()
@@ -104,7 +107,7 @@ class CallCommands:
         received(LocalCallReport([], {}).encode())
 
     def asked(self, turn: Turn, _: ActorAddress, now_ns: int) -> None:
-        """Handles a peer's `CALLS` command, whose payload selects the request.
+        """Handles a peer's request about durable calls (the `CALLS` command). The payload selects the operation.
 
         The peer may ask this node to list its calls, to hold back or remove calls that are being cancelled, to skip or
         retry a projection's failing event, or to report whether it has a link to a third node.
@@ -130,7 +133,9 @@ class CallCommands:
         self._replies.reply(turn, "", found.encode())
 
     def retry(self, caller: CallerId, call_id: int, name: str) -> None:
-        """Retries a dead letter or a stuck projection event. The reply is STATE_UNCHANGED if the id is unknown.
+        """Retries a dead letter, or an event on which a projection keeps failing.
+
+        The reply is STATE_UNCHANGED if the id is unknown.
 
         If the id is not a dead letter's, the request goes to all linked nodes, because only the node that runs a
         projection knows that it is stuck.
@@ -160,7 +165,10 @@ class CallCommands:
         received("", self._list.local_report().encode() if self._scheduler.projections.retry(name) else b"")
 
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
-        """Drops the task, dead letter, schedule, projection gap or stuck event with this id.
+        """Drops the call, message, job, dead letter or cron schedule with this id.
+
+        The id may also name a projection's record of missed events, which is dropped, or its failing event, which is
+        skipped.
 
         The reply is STATE_UNCHANGED if the id is unknown.
         """
@@ -187,13 +195,16 @@ class CallCommands:
             self._ask_all(_SKIP + name, lambda rows, _: self._skipped(turn, name, rows))
 
     def _skip(self, name: str) -> Sequence[ListedCall]:
-        """Skips the failing event of a projection that this node owns. Returns one row if there is such an event."""
+        """Skips the event with this id, on which a projection at this node keeps failing.
+
+        Returns one row that confirms the skip, or no row if there is no such event.
+        """
         is_found = self._scheduler.projections.retry(name, skips=True)
         return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
 
     def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
-        # A node confirms the skip with a row in phase RUNNING. An older node does not understand the request, and may
-        # list the same event as WAITING, which must not count.
+        # A node confirms that it will skip a projection's failing event by returning a row in phase RUNNING. An older
+        # node does not understand the request, and may list the same event as WAITING, which must not count.
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
@@ -223,7 +234,8 @@ class CallCommands:
         """Asks all linked nodes not to start the calls with this id, then passes their rows to `done`.
 
         A node that has not received one of the calls yet cannot find it by the caller's id, and might start it on
-        arrival. In that case all nodes are asked once more, with the calls' stored ids (`expected`).
+        arrival. In that case all nodes are asked once more, with ids that are derived from the calls' keys
+        (`expected`).
         """
         own = self._withhold(system, name, expected)
 
@@ -284,7 +296,7 @@ class CallCommands:
         received(b"")
 
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
-        """Creates a schedule, or replaces the argument of the schedule with the same actor, action and times."""
+        """Creates a cron schedule, or replaces the argument of the schedule with the same actor, action and times."""
         turn = self._admit(caller, call_id, cron.actor, cron.action)
         if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
             return

@@ -1,7 +1,7 @@
 """An index of stored calls by id and by target, for lists, counts and cancellation.
 
 Calls are decoded lazily, so a call that completes at once is never indexed. The scheduler indexes a large backlog in
-slices, so that the first lookup after a start does not decode every call in one loop iteration.
+small batches, so that the first lookup after a start does not decode every call in one loop iteration.
 """
 
 from collections import Counter
@@ -43,8 +43,8 @@ class CallIndex:
         self._calls: dict[EntryKey, Indexed] = {}
         # Interns recent values of `_calls`, which saves memory because many calls have the same target.
         self._shared: dict[Indexed, Indexed] = {}
-        # The calls of jobs by job id, each with its due time. They are in neither `_calls` nor `_by_id`, which halves
-        # their memory. The exceptions are a second call of the same job, and a call with a caller-assigned id.
+        # Maps a job's id to the due time and fields of the stored call that runs the job. To halve their memory, such
+        # calls are left out of `_calls` and `_by_id`, except a job's second call and a call with a caller-assigned id.
         self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
@@ -99,7 +99,7 @@ class CallIndex:
             self._by_id[name] = (*self._by_id.get(name, ()), key)
 
     def keys(self, name: str) -> tuple[EntryKey, ...]:
-        """Returns the keys of the calls whose stored id (`id_of`) or caller-assigned id is `name`."""
+        """Returns the keys of the calls whose key-derived id (`id_of`) or caller-assigned id is `name`."""
         self.index_pending(len(self._pending))
         keys, of_job = self._by_id.get(name, ()), self._key_of_job(name)
         return keys if of_job is None else (of_job, *keys)

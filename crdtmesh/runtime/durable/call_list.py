@@ -1,7 +1,8 @@
 """Lists and counts of durable work, for operators: what waits, what runs, and which dead letters there are.
 
-Every node stores all tasks. Only a task's owner knows that it runs and how its last attempt failed, and timers exist
-only in the memory of their node. A list therefore includes what the other nodes report (`call_commands`).
+Every node stores all tasks. Only the node that runs a task knows that it is running and how its last attempt failed,
+and timers exist only in the memory of their node. A list therefore includes what the other nodes report
+(`call_commands`).
 """
 
 from collections import Counter
@@ -36,21 +37,21 @@ WAITING: Final = "waiting"
 RUNNING: Final = "running"
 GIVEN_UP: Final = "given up"
 
-# When a peer builds a list of calls, this node reports at most this many rows and this many attempts to it. That is a
-# few hundred kilobytes.
+# When a peer lists durable work for an operator, this node sends it at most this many rows, and the status of at most
+# this many running or failed tasks. That is a few hundred kilobytes.
 REPORTED_ROWS_MAX: Final = 1_000
 
-# The largest call argument that a list includes. For a larger argument, the list shows only its size.
+# The largest call argument that is shown when calls are listed. For a larger argument, only its size is shown.
 ARGUMENT_BYTES_MAX: Final = 1_024
 
-# The size limit of a list. The list is sent as one value, and a value is limited to 3 MiB.
+# The size limit of a list of calls. The list is sent as one value, and a value is limited to 3 MiB.
 LISTED_BYTES_MAX: Final = 2 << 20
 
 # The estimated encoded size of a row, not counting its strings and its argument.
 _ROW_BYTES: Final = 64
 
 MESSAGES_LISTED_MAX: Final = 1_000
-"""The most durable messages that a list includes.
+"""The most durable messages that are shown when an operator lists durable work.
 
 There may be hundreds of thousands. The oldest are listed, because a stuck message is among them.
 """
@@ -85,7 +86,7 @@ class LocalCallReport(NamedTuple):
     """One node's contribution to a list of durable work: the facts that are in its memory and are not replicated.
 
     Attributes:
-        rows: its timers and stuck projections.
+        rows: its timers, and the events on which its projections keep failing.
         attempts: by task id: whether the task is running, why its last attempt failed, and when the next attempt is due
             (Unix milliseconds; 0 for none).
     """
@@ -115,7 +116,7 @@ def read_report(payload: bytes) -> LocalCallReport:
 
 
 class Selection(NamedTuple):
-    """A filter for the rows of a list. An empty field matches everything.
+    """A filter for the operators' list of durable work. An empty field matches everything.
 
     Attributes:
         actor: `system/name` of an actor or of a template.
@@ -168,7 +169,7 @@ class CallList:
         self.is_job_running: Callable[[EntryKey], bool] = lambda _: False
 
     def local_report(self) -> LocalCallReport:
-        """Returns the timers and attempts that only this node knows."""
+        """Returns what only this node knows: its timers, its stuck projections, and its running and failed tasks."""
         attempts: dict[str, tuple[bool, str, int]] = {}
         for failed in islice(self._dispatcher.attempts, REPORTED_ROWS_MAX):
             at_ms = self._wall_ms(failed.retry_ns) if failed.retry_ns else 0
@@ -180,7 +181,7 @@ class CallList:
     def rows(
         self, count: int, report: LocalCallReport, selection: Selection = EVERYTHING
     ) -> tuple[list[ListedCall], int]:
-        """Returns one page of the selected rows, and the total number of selected rows.
+        """Returns one page of the operators' list of durable work, and the total number of rows that match.
 
         A page has at most `count` rows, and fewer if they would not fit into a reply. The latest dead letters come
         first, then the work that is due next. Calls after the end of the page are not decoded.
@@ -189,8 +190,8 @@ class CallList:
         first, end = selection.offset, selection.offset + count
         letters = [self._dead_letters.find(key) for key in dead[first:end]]
         rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
-        # The reported rows are deduplicated by id, because two nodes briefly list the timers of an actor that is moving
-        # between them.
+        # The rows that the nodes have reported are deduplicated by id, because two nodes briefly list the timers of an
+        # actor that is moving between them.
         recurring = [
             *map(self._cron_row, self._crons),
             *{row.id: row for row in report.rows}.values(),
@@ -210,16 +211,17 @@ class CallList:
         return list(_fitting([*rows, *pending[first:end]])), total
 
     def message_with(self, name: str) -> EntryKey | None:
-        """Returns the key of the listed message with this id."""
+        """Returns the key of the durable message with this id, or None. Only the oldest messages are searched."""
         if name not in self._message_ids:
             self._message_ids = {id_of(key): key for _, key in self._messages.keys(MESSAGES_LISTED_MAX)}
         key = self._message_ids.get(name)
         return None if key is None or self._messages.find(key) is None else key
 
     def counts(self) -> list[WorkCount]:
-        """Returns the counts of calls, messages and all dead letters. Complexity: O(actions + tasks in flight here).
+        """Counts the pending calls and messages, and the dead letters, by actor and action.
 
-        A task that runs on another node counts as waiting.
+        A task that runs on another node counts as waiting. Complexity: O(actions + tasks in flight here + b log b),
+        where b is the number of entries that store messages.
         """
         running = Counter([(task.removal is None, declared_as(task.actor), task.action) for task in self._dispatcher])
         stored: Counter[tuple[ActorAddress, str]] = Counter()
@@ -276,7 +278,7 @@ class CallList:
         return self._kernel.wall_ms + (at_ns - self._kernel.now_ns) // 1_000_000
 
     def _stuck_rows(self) -> Iterator[ListedCall]:
-        """Yields a row for each projection that keeps failing to apply the next event of a source."""
+        """Yields a row for each projection handler that makes no progress with the events of an actor it follows."""
         again = self._schedules.recheck_times()
         for task, reason in self._projections.stuck():
             (actor, follow), source = task
@@ -287,7 +289,7 @@ class CallList:
             )
 
     def _gap_rows(self) -> Iterator[ListedCall]:
-        """Yields a row for each gap: a range of events that a projection has missed."""
+        """Yields a row for each range of events that a projection has missed and will never apply."""
         for actor, gaps in self._projections.gaps.by_actor.items():
             for name, gap in gaps.items():
                 source, reason = str(address_of(actor.system, gap.source or gap.followed)), gap.describe(actor.system)
@@ -337,7 +339,7 @@ def _fitting(rows: Iterable[ListedCall]) -> Iterator[ListedCall]:
 
 
 def row_of(call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
-    """Returns the row of a task. `key` is the entry that holds the task: `call.key`, or the key of its dead letter."""
+    """Returns a task's row in the list of durable work. `key` is `call.key`, or the key of the task's dead letter."""
     by = call.about.by or ("" if call.caller is None else str(call.caller))
     return ListedCall(
         *(call.call_id or id_of(key), call.about.kind, phase, *call.actor, call.action, min(at_ms, SHOWN_MS_MAX)),

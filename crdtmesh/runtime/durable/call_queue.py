@@ -20,13 +20,13 @@ _DAY_MS: Final = 24 * 3_600_000
 
 
 class _Ready:
-    """The due calls of one target.
+    """The durable calls that are due for one target actor.
 
     Attributes:
         count: the number of due calls, including calls that the dispatcher has taken.
         heap: (due time, key) of the calls that were not taken. Removed calls are skipped when they reach the top.
-        foreign: (due time, key) of calls that were submitted at other nodes, and were set aside while this node could
-            run only its own calls.
+        foreign: (due time, key) of calls that were submitted at other nodes, and were set aside because this node had
+            no majority and so could run only the calls submitted at it.
     """
 
     __slots__ = ("count", "foreign", "heap")
@@ -38,7 +38,7 @@ class _Ready:
 
 
 class CallQueue:
-    """The due calls of all actors; implements `Source`.
+    """The due durable calls of all actors. The dispatcher takes them through the `Source` protocol.
 
     Every node queues every due call, but only the node that owns a call takes it and runs it.
 
@@ -52,7 +52,7 @@ class CallQueue:
         self._calls = calls
         self._ready: dict[TaskList, _Ready] = {}
         self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
-        # For each due call: its task list, its time in the heap, and its key in `by_action`.
+        # For each due call: its key in `_ready`, its time in that heap, and its key in `by_action`.
         self._due: dict[EntryKey, tuple[TaskList, int, tuple[ActorAddress, str]]] = {}
         self._taken: set[EntryKey] = set()
         self._woken: dict[TaskList, None] = {}
@@ -104,12 +104,12 @@ class CallQueue:
     # --- `Source`
 
     def take_woken(self) -> Iterable[TaskList]:
-        """Returns the task lists that have gained due calls or become empty since this was last called."""
+        """Returns the per-actor lists of calls that have gained due calls or become empty since the last call."""
         woken, self._woken = self._woken, {}
         return woken
 
     def next_ns(self) -> int | None:
-        """Returns the present time if `take_woken` has something to return; otherwise None."""
+        """Returns the present time if some actor's due calls have changed since `take_woken` last ran; else None."""
         return self._kernel.now_ns if self._woken else None
 
     def has_tasks(self, task_list: TaskList) -> bool:
@@ -139,7 +139,7 @@ class CallQueue:
         return found
 
     def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
-        """Returns no metadata for the attempt, because a call needs no particular host."""
+        """Returns no routing metadata, because a call, unlike a load-balanced message, needs no particular host."""
         return {}
 
     def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:

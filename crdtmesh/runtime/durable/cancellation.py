@@ -3,8 +3,8 @@
 A call that is far from due is simply removed. Otherwise its owner may be about to start it, so the node first asks all
 linked nodes to *withhold* the call, that is, not to start it. Each node reports whether it has started the call, and if
 no node has, the call is removed. A node that has not received the call yet might start it on arrival, so in that case
-all nodes are asked again, this time with the call's stored id (`id_of`). An unreachable node cannot be asked, so
-cancelling is best effort during a partition.
+all nodes are asked again, this time with the id that is derived from the call's key (`id_of`). An unreachable node
+cannot be asked, so cancelling is best effort during a partition.
 
 A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
 the turn does. The node that wrote the cancellation executes it at once. If the cancellation is still stored after a
@@ -54,7 +54,8 @@ class Cancellation:
         """Keeps the calls with this id from starting here. Returns (call, has already started here) pairs.
 
         Args:
-            expected: the stored ids (`id_of`) of matching calls that other nodes have, and that may still arrive here.
+            expected: the key-derived ids (`id_of`) of matching calls that other nodes have, and that may still arrive
+                here.
         """
         self._dispatcher.withhold_ids(expected)
         calls = [call for call in map(self._calls.find, self._index.named(system, call_id)) if call is not None]
@@ -71,7 +72,7 @@ class Cancellation:
             self._calls.clear(key, wall_ms=self._kernel.wall_ms)
 
     def carry_out(self, request: ScheduledCall) -> None:
-        """Executes a cancellation that a turn has stored: removes the calls that it names, then the request."""
+        """Executes a cancellation that an actor's turn has requested: removes the named calls, then the request."""
         with suppress(ReplicationError):  # this node is read-only, so another node executes the cancellation
             calls = [call for call in map(self._calls.find, cancelled_keys(request.payload)) if call is not None]
             self.remove([*[call.key for call in calls if call.call_id], request.key])

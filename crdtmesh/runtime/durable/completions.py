@@ -38,7 +38,7 @@ After a timeout, the target's state keeps its deduplication record for the task 
 
 
 class Completions:
-    """Writes the removals, dead letters and reply calls of finished tasks."""
+    """Stores the outcome of finished calls and messages: their removal or dead letter, and replies to publishers."""
 
     def __init__(self, kernel: Kernel, calls: ScheduledCalls, dead_letters: DeadLetters, pins: TaskPins) -> None:
         self._kernel = kernel
@@ -54,7 +54,7 @@ class Completions:
         self._tickets = 0
 
     def complete(self, task: ScheduledCall, type_url: str, payload: bytes, pinned_in: EntryKey | None) -> None:
-        """Adds a task that has succeeded to the batch of removals.
+        """Queues a call or message that has succeeded for removal from the store, which `flush` does in batches.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
@@ -95,7 +95,7 @@ class Completions:
         return batch
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles the outcome of a batch of removals. Tickets of other components are ignored.
+        """Handles whether a majority has confirmed the removal of completed tasks. Ignores other components' tickets.
 
         If a majority has the removals, the targets' states may drop their deduplication records (pins) for these tasks.
         """
@@ -109,7 +109,7 @@ class Completions:
         return self._batch_ns if self._batch else None
 
     def _reply(self, task: ScheduledCall, answer: CallFailure | str, payload: bytes) -> None:
-        """Stores a call to the publisher's reply action, if the task is a message that names such an action.
+        """Stores a call that passes a subscriber's result to the message's publisher, if the publisher asked for it.
 
         The call is stored before the message is removed. If the node stops in between, the message is redelivered and
         the call is stored again. Both copies have the same operation id, so a stateful publisher applies only one.

@@ -20,13 +20,13 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.durable_calls import turn_name
 
 CRON_MARK: Final = f"{SEPARATOR}cron{SEPARATOR}"
-"""Follows an actor's key in the keys of its cron schedules, and of the registers with their progress (buckets)."""
+"""Key infix, after an actor's key, of its cron schedules and of the registers that store their progress."""
 
 CRON_BUCKETS: Final = 64
 """How many registers hold the progress of the cron schedules of one actor or template.
 
-More buckets make each value smaller, and fewer buckets need fewer writes. With 10,000 schedules, a bucket has about 156
-of them and takes 4 kB.
+More registers make each value smaller, and fewer registers need fewer writes. With 10,000 schedules, a register holds
+about 156 of them and takes 4 kB.
 """
 
 _NUMBER_DIGITS: Final = 2
@@ -35,7 +35,7 @@ _RECORD: Final = struct.Struct(f">{_NAME_BYTES}sQQ")
 
 
 class CronProgress(NamedTuple):
-    """The progress of a schedule.
+    """How far a cron schedule has got. An *occurrence* is one of its due times.
 
     Attributes:
         last_ms: the last occurrence that a node has handled, by storing a call or by skipping it, in Unix milliseconds.
@@ -72,9 +72,9 @@ def is_bucket(key: EntryKey) -> bool:
 
 
 def proposer_of(bucket: EntryKey) -> ActorAddress:
-    """Returns a made-up actor address for a cron bucket. The node that would own this address writes the bucket.
+    """Returns a made-up actor address whose owner is the node that writes this register of cron progress.
 
-    Each bucket has a different address, which spreads an actor's buckets over the nodes that host the actor.
+    Each register has a different address, which spreads an actor's registers over the nodes that host the actor.
     """
     actor = actor_of(bucket)
     return ActorAddress(bucket.system, bucket.key.rpartition(SEPARATOR)[2], actor.name)
@@ -86,12 +86,12 @@ def tick_name(schedule: EntryKey, tick_ms: int) -> str:
 
 
 def read_bucket(value: object) -> dict[bytes, CronProgress]:
-    """Decodes the result of `encode_bucket`. Any other value gives an empty bucket."""
+    """Decodes the progress of cron schedules from `encode_bucket`'s format. Any other value gives an empty dict."""
     if not isinstance(value, bytes) or len(value) % _RECORD.size:
         return {}
     return {name: CronProgress(last_ms, call_ms) for name, last_ms, call_ms in _RECORD.iter_unpack(value)}
 
 
 def encode_bucket(taken: Mapping[bytes, CronProgress]) -> bytes:
-    """Encodes the progress of a bucket's schedules, given by `name_in_bucket`, as fixed-size records."""
+    """Encodes the progress of cron schedules, keyed by the hashes from `name_in_bucket`, as fixed-size records."""
     return b"".join([_RECORD.pack(name, *each) for name, each in taken.items()])

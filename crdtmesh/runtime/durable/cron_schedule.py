@@ -22,7 +22,7 @@ _NAME_BYTES: Final = 12
 
 
 class CronSchedule(NamedTuple):
-    """One stored schedule.
+    """A stored cron schedule, which makes a call at each of its due times (*occurrences*).
 
     Attributes:
         actor, action, type_url, payload, metadata: the call that each occurrence makes.

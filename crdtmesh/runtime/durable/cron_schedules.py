@@ -51,8 +51,9 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, place_of
 from crdtmesh.runtime.state.linearizable_registers import found_in
 
-# A *claim* is the compare-and-set that advances a bucket of schedules and stores their due calls. It takes two round
-# trips to the voters. These constants limit the claims in flight, and the calls and payload bytes in one claim.
+# A *claim* is the compare-and-set that records the progress of a group (bucket) of cron schedules and stores their due
+# calls. It takes two round trips to the voters. These constants limit the claims in flight, and the calls and payload
+# bytes in one claim.
 BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
@@ -63,23 +64,24 @@ ORPHAN_TIMEOUT_NS: Final = UPGRADE_MS_MAX * MS_NS
 """A schedule that an actor's code declares is removed when no node has had a host for the actor for this long."""
 
 AHEAD_MS_MAX: Final = 3 * 3_600_000
-"""How far in the future a schedule's stored progress may be and still be trusted.
+"""How far in the future the stored time of a cron schedule's last run may be and still be trusted.
 
 If the clock is set back by less than this, the schedule waits, so no occurrence runs twice. After a larger step, the
-progress is taken to come from a wrong clock, and the schedule continues from the present time.
+stored time is taken to come from a wrong clock, and the schedule continues from the present time.
 """
 
 _CLOCK_CHECK_NS: Final = 60_000_000_000
 
 
 class _CachedSchedule:
-    """A schedule as this node last saw it.
+    """A cron schedule as this node last read it.
 
     Attributes:
         value: the stored bytes.
-        schedule: decoded, with its progress in `last_ms`.
+        schedule: the decoded schedule, with `last_ms` advanced to its last handled due time.
         created_ms: the stored time of its creation.
-        reset_ms: when this node found the creation time or the progress to be in the future; 0 if neither is.
+        reset_ms: when this node found the creation time or the last handled due time to be in the future; 0 if neither
+            is.
         due_ms: its next occurrence.
     """
 
@@ -100,7 +102,7 @@ class _Bucket:
     Attributes:
         taken: the stored progress.
         schedules: the keys of the existing schedules.
-        ended: the progress of removed schedules, which the next claim deletes.
+        ended: the progress of removed schedules, which the next write of the register deletes.
         due: the keys of the schedules with a due occurrence. A dict keeps their order.
     """
 
@@ -147,15 +149,16 @@ class CronSchedules:
         self._is_offered = is_offered
         self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
         self._buckets: dict[EntryKey, _Bucket] = {}
-        # The keys of the buckets that need a write. `_ready`: the bucket has due occurrences, or still embeds calls
-        # from an earlier write. `_waiting`: this node has no majority. `_taking`: the write is in flight.
+        # The keys of the buckets (registers with the progress of many schedules) that need a write. `_ready`: a
+        # schedule is due, or the value still embeds calls from an earlier write. `_waiting`: this node has no majority.
+        # `_taking`: the write is in flight.
         self._ready: dict[EntryKey, None] = {}
         self._waiting: dict[EntryKey, None] = {}
         self._taking: set[EntryKey] = set()
         # Schedules that this node is creating, changing or removing.
         self._changing: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
-        # Schedules that this node has declared, and no majority has confirmed yet.
+        # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
         self._declared: dict[EntryKey, CronSchedule] = {}
         # The latest stored progress (`last_ms`) of any schedule. Comparing it with the clock detects that the clock was
         # set back, without checking every schedule.
@@ -185,7 +188,8 @@ class CronSchedules:
         if is_bucket(key):
             self._bucket_changed(key, read_bucket(value))
             if calls:
-                # Check later, in case the writer stops before it has relayed these calls.
+                # The value still embeds due calls. Check later, in case its writer stops before moving them to entries
+                # of their own, from which they run.
                 self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             return
         known, bucket, name = self._find(key), self._buckets.setdefault(bucket_of(key), _Bucket()), name_in_bucket(key)
@@ -202,7 +206,7 @@ class CronSchedules:
         self._schedule_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
     def _stored(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
-        """Returns the value of a schedule or a bucket, and the calls that are still embedded in it (its outbox)."""
+        """Returns the value of a cron entry, and the outbox calls that are still embedded in it."""
         entry = self._kernel.replica.written(key)
         kept = None if entry is None else opaque.current(entry.store)
         return found_in(kept).value, opaque.lineage_of(kept).calls
@@ -230,7 +234,7 @@ class CronSchedules:
             self._schedules.schedule_at(due_ms, key)
 
     def _last_ms(self, known: _CachedSchedule, taken: CronProgress) -> int:
-        """Returns the time from which to search for the next occurrence. Times from a wrong clock are ignored."""
+        """Returns the time after which a schedule's next run is due. Stored times from a wrong clock are ignored."""
         now_ms, times = self._kernel.agreed_ms, [known.created_ms, taken.last_ms]
         if 0 < taken.last_ms <= now_ms < known.created_ms:
             # The creation time came from a clock that was ahead, and the schedule has run since. Ignore that time, or
@@ -245,7 +249,7 @@ class CronSchedules:
         return now_ms > 0 and time_ms > now_ms + AHEAD_MS_MAX  # `now_ms` is 0 while the runtime is constructed
 
     def _reset_progress(self) -> None:
-        """Restarts the schedules whose progress is in the future, after the clock has gone back."""
+        """Recomputes all due times after the clock was set back, ignoring last runs that now seem far in the future."""
         self._highest_ms = 0
         for key, known in [pair for found in self._known.values() for pair in found.items()]:
             self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
@@ -265,7 +269,7 @@ class CronSchedules:
         return self._kernel.all_support_work and (self._kernel.records_owners or not times.is_interval)
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Creates the declared schedules of an actor that this node owns, and removes undeclared schedules."""
+        """Creates the cron schedules that an actor's code declares, and removes those that it no longer declares."""
         wanted = {}
         for action, times in definition.crons:
             schedule = CronSchedule(definition.address, action, times, last_ms=self._kernel.agreed_ms)
@@ -278,7 +282,7 @@ class CronSchedules:
         self.end(definition.address, but=wanted.keys())
 
     def end(self, actor: ActorAddress, but: Collection[EntryKey] = ()) -> None:
-        """Removes the schedules that an actor has declared, except those in `but`."""
+        """Removes the cron schedules that an actor's code has declared, except those whose keys are in `but`."""
         for key in [key for key, declared in self._declared.items() if declared.actor == actor and key not in but]:
             del self._declared[key]
         for key, known in list(self._known.get(actor, {}).items()):
@@ -326,7 +330,7 @@ class CronSchedules:
         self._workflows.change(update, tuple(outbox_calls), now_ns=self._kernel.now_ns, done=done)
 
     def _failed(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
-        """Reports that no majority has confirmed a write, and retries it after the pause for transient failures."""
+        """Reports that a write for a cron schedule has failed, and rechecks the schedule after `TRANSIENT_DELAY_MS`."""
         self._report(key, schedule, failure)
         self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=TRANSIENT_DELAY_MS * MS_NS)
 
@@ -338,9 +342,9 @@ class CronSchedules:
     # --- occurrences
 
     def due(self, key: EntryKey) -> None:
-        """Handles a schedule or bucket whose wake-up time has come.
+        """Handles a wake-up for a cron schedule, or for a register with the progress of many schedules (a bucket).
 
-        If it may need a write, queues its bucket for `take`.
+        If there may be calls to store, queues the bucket for `take`.
         """
         if is_bucket(key):
             self._ready[key] = None
@@ -389,7 +393,7 @@ class CronSchedules:
         self._waiting.clear()
 
     def _postpone(self, bucket: _Bucket) -> None:
-        """Rechecks a bucket's due schedules later, because another node is responsible or their actor has no host."""
+        """Rechecks these due cron schedules later, because another node is responsible or their actor has no host."""
         due, bucket.due = bucket.due, {}
         for key in due:
             self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
@@ -397,7 +401,10 @@ class CronSchedules:
                 self._remove_if_orphaned(key, known.schedule)
 
     def _take(self, key: EntryKey, bucket: _Bucket) -> None:
-        """Advances a bucket's due schedules to their latest occurrences and stores their calls, atomically."""
+        """Stores the calls of due cron schedules, atomically with their progress in the register `key` (their bucket).
+
+        Of a schedule's missed due times, only the latest gets a call.
+        """
         value, inside = self._stored(key)
         before = value if isinstance(value, bytes) else None
         taken = read_bucket(value)
@@ -439,7 +446,7 @@ class CronSchedules:
         self.write(key, before, before if inside else encode_bucket(taken), outbox_calls, done=finished)
 
     def _is_in_flight(self, bucket: EntryKey, schedule: EntryKey, call_ms: int) -> bool:
-        """Returns whether the call of an occurrence has not ended yet."""
+        """Returns whether the call that a cron schedule made for the due time `call_ms` has not ended yet."""
         call = outbox_call_key(bucket, place_of(call_ms, tick_name(schedule, call_ms)))
         return bool(call_ms) and self._schedules.find(call) is not None
 

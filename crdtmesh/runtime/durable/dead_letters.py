@@ -32,7 +32,7 @@ _CLEAR: Final = (Operation("clear"),)
 
 
 class DeadLetter(NamedTuple):
-    """A task that has failed for the last time.
+    """A durable call, message or job (a *task*) that has failed for the last time.
 
     Attributes:
         key: the entry of the dead letter.

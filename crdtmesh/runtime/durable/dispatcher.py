@@ -38,13 +38,13 @@ from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
 
-# The most tasks in flight for one actor, and in total. Both limits are far below the capacity of a mailbox and of a
-# node, so no task is refused, however many become due at once.
+# The most durable calls and messages (*tasks*) in flight for one actor, and in total. Both limits are far below the
+# capacity of a mailbox and of a node, so no task is refused, however many become due at once.
 IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
 SLICE: Final = 1_000
-"""The most tasks and per-actor task lists that are handled in one loop iteration. Each takes about 20 µs."""
+"""The budget of one loop iteration, in tasks started plus actors checked for due tasks. Each takes about 20 µs."""
 
 SWEEP_NS: Final = 1_000_000_000
 SWEEP_MAX: Final = 256
@@ -61,19 +61,20 @@ call has already run.
 
 
 class Terms(NamedTuple):
-    """How the tasks of one kind are run: their default retries, and the timeout of an attempt."""
+    """The default retry policy and the timeout of an attempt, for one kind of task, such as calls or messages."""
 
     defaults: Defaults
     timeout_ms: int
 
 
 class _Run:
-    """One attempt of a task, from the time that the dispatcher takes it until its outcome is written.
+    """One attempt of a durable call or message, from when the dispatcher takes it until its outcome is written.
 
     Attributes:
-        number: the number of its call; 0 if the call has not started or has ended.
-        pinned_in: the opaque state that records the task as applied (`turns.task_pins`); None for other targets.
-        result: the payload of its reply, if that is needed.
+        number: the id of the call that `WorkflowRunner` makes for it; 0 if the call has not started or has ended.
+        pinned_in: the key of the target's opaque state, if that state deduplicates the task (`turns.task_pins`); else
+            None.
+        result: the payload of its reply, if a publisher has asked for it.
     """
 
     __slots__ = ("number", "pinned_in", "queue", "result", "task", "task_list")
@@ -92,7 +93,7 @@ class _Run:
 
 
 class _Lane:
-    """Counts an actor's tasks in flight, and remembers which of its task lists wait because of the in-flight limit."""
+    """Counts an actor's calls and messages in flight. `blocked` has its lists of due tasks that hit the limit."""
 
     __slots__ = ("blocked", "count")
 
@@ -105,12 +106,12 @@ class Dispatcher:
     """Runs the calls and messages that this node is responsible for.
 
     Args:
-        sources: the source for each kind of task list.
+        sources: the suppliers of due calls and of due messages.
         terms: the retry defaults and the timeout for each kind of task.
 
     Attributes:
         witnesses: finds out whether a majority has lost its links to a node.
-        attempts: the tasks that have failed here and are still open.
+        attempts: the tasks that have failed here and are still stored.
     """
 
     def __init__(
@@ -141,8 +142,8 @@ class Dispatcher:
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
-        # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by the
-        # name of their queue.
+        # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by queue,
+        # a set of tasks that one node owns.
         self._runs: dict[EntryKey, _Run] = {}
         self._busy: Counter[str] = Counter()
         # `_lost` has the tasks whose host died in this loop iteration. Tasks that are suspected of crashing hosts run
@@ -150,7 +151,7 @@ class Dispatcher:
         self._lost: list[tuple[_Run, CallFailure]] = []
         self._suspect: EntryKey | None = None
         self._suspects: deque[_Run] = deque()
-        # Maps a task's stored id (`id_of`) to the time until which the task must not start.
+        # Maps the id (`id_of`) of a task that is being cancelled to the time until which the task must not start.
         self._withheld: dict[str, int] = {}
         self._recent: deque[ScheduledCall] = deque(maxlen=RECENT_MAX)
         self._lease_seen = LeaseState.WAITING, -1
@@ -175,7 +176,7 @@ class Dispatcher:
         return True
 
     def withhold_ids(self, ids: Iterable[str]) -> None:
-        """Keeps the tasks with these stored ids from starting for `WITHHOLD_NS`, even if they have not arrived yet."""
+        """Keeps the tasks with these ids (`id_of`) from starting for `WITHHOLD_NS`, even if they arrive only later."""
         now_ns = self._kernel.now_ns
         self._withheld = {each: until_ns for each, until_ns in self._withheld.items() if until_ns > now_ns}
         self._withheld.update(dict.fromkeys(ids, now_ns + WITHHOLD_NS))
@@ -206,7 +207,7 @@ class Dispatcher:
         self._parking.wake_all()
 
     def mesh_entry_changed(self, key: EntryKey) -> None:
-        """Handles a change in the system `_mesh`, where the owners of queues are recorded."""
+        """Handles a changed internal (`_mesh`) entry, which may name another node as the owner of an actor's tasks."""
         if name := self._ownership.changed(key):
             if name in self._busy and not self._ownership.is_held(name):
                 for run in [run for run in self._runs.values() if run.queue.name == name]:
@@ -224,12 +225,14 @@ class Dispatcher:
     def tick(self) -> list[TaskList]:
         """Starts the tasks that may start now.
 
-        Once per second, it also rechecks some of the task lists that this node could not run, and returns these lists.
+        Once per second, it also rechecks some of the per-actor task lists that this node was not allowed to run, and
+        returns these lists.
         """
         now_ns, parking = self._kernel.now_ns, self._parking
         for failures in self.attempts.due(SLICE, now_ns):
             self._put_back(failures.task_list, failures.task)
-        # The next suspect goes back to its source, so that the ownership of its queue is checked again.
+        # Tasks that are suspected of crashing hosts run one at a time. The next one is queued again instead of started,
+        # because this node may no longer own it.
         if self._suspects and self._suspect is None:
             suspect = self._suspects.popleft()
             self._put_back(suspect.task_list, suspect.task)
@@ -240,7 +243,7 @@ class Dispatcher:
         if now_ns >= self._sweep_ns:
             self._sweep_ns = now_ns + SWEEP_NS
             self.attempts.sweep(SWEEP_MAX, self._is_open)
-            self.withhold_ids(())  # drops the expired ids, so that `_admit` stops hashing keys
+            self.withhold_ids(())  # only drops expired ids; `_admit` is faster if there are none
             probed = parking.probe(SWEEP_MAX)
         self._serve_ready()
         return probed
@@ -263,7 +266,7 @@ class Dispatcher:
         return has_news
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` or `settle` has work; may be early."""
+        """Returns when to call `tick` or `settle` next, or None. The time may be earlier than necessary."""
         if self._workflows.has_replies:
             return self._kernel.now_ns
         has_room = self._in_flight < IN_FLIGHT_MAX
@@ -361,7 +364,7 @@ class Dispatcher:
         return lane is not None and lane.count == 1 and not lane.blocked and not self.attempts.has_any(actor)
 
     def _recall(self, run: _Run) -> bool:
-        """Takes a task back if it still waits in a mailbox of this node. Returns whether it did."""
+        """Requeues a started task if it still waits in an actor's mailbox at this node. Returns whether it did."""
         if not run.number or not self._workflows.recall(run.number):
             return False
         self._leave(run)
@@ -412,7 +415,7 @@ class Dispatcher:
     def _release(self, run: _Run) -> None:
         """Stops tracking a task that has ended or awaits a retry.
 
-        A queue without tracked tasks may change its owner.
+        If it was the last running task of its queue (the unit of ownership), another node may now become the owner.
         """
         name = run.queue.name
         del self._runs[run.task.key]

@@ -4,8 +4,9 @@ One replication event removes a call from the value and creates its companion en
 turn that requested the call waits until a majority has that event; a turn that only read the value does not wait. Calls
 that were confirmed in the same loop iteration are moved together, as many as fit into one event.
 
-A preempted activation relays nothing. Its successor finds the calls in the value that it adopts, and relays them when
-its first turn is confirmed. `InDoubtWrites` then replies to the waiting callers.
+An activation that a higher ballot has preempted relays nothing. The actor's next activation finds the calls in the
+state that it reads, and relays them when its first turn is confirmed. `InDoubtWrites` then replies to the waiting
+callers.
 """
 
 from collections.abc import Mapping
@@ -23,10 +24,10 @@ from crdtmesh.runtime.turns.replies import Replies
 
 
 class OutboxRelay:
-    """Relays the outbox calls of one node's activations.
+    """Moves confirmed outbox calls from the states of this node's actors to entries of their own, so that they run.
 
     Args:
-        replies: holds the turns whose confirmed value contains outbox calls.
+        replies: holds the turns whose state, now confirmed by a majority, contains outbox calls.
         outbox: derives the operation ids of a turn's outbox calls.
         activations: the stateful activations, by the key of their state.
     """

@@ -19,7 +19,7 @@ def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
 
     Args:
         key: the entry that holds the task.
-        dot: the event that wrote the task.
+        dot: the dot of the write that stored the task.
         state_key: the key of the state whose turn requested the task; empty if there is none.
     """
     replica = kernel.replica

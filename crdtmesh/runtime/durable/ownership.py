@@ -45,7 +45,7 @@ BUCKETS: Final = 64
 WRITE_TIMEOUT_MS: Final = 5_000
 
 WRITE_PAUSE_NS: Final = 1_000_000_000
-"""The pause after a write of a queue's owner register, before a failed write is retried or the queue is passed on.
+"""The pause after writing which node owns a task queue, before a failed write is retried or the queue is passed on.
 
 It lets the nodes' member lists converge, so that the queue does not bounce between nodes.
 """
@@ -84,9 +84,10 @@ class Queue(NamedTuple):
 
     Attributes:
         name: identifies the queue, on every node.
-        actor: the resolved address of the actor for which the queue was looked up.
+        actor: the actor for which the queue was looked up. The address of an instance includes its template.
         hashed: the address whose rendezvous hash proposes the owner.
-        needs_majority: the target has an opaque state under ballots, so its activation owns the queue.
+        needs_majority: the target's state is written under ballots, so the node that has activated the target runs the
+            queue, and no owner is recorded.
     """
 
     name: str
@@ -107,12 +108,12 @@ class _Record(NamedTuple):
 
 
 class _Holding:
-    """A queue that this node has acquired since it last started.
+    """A queue of durable calls and messages that this node has become the owner of since it last started.
 
     Attributes:
-        record: the value that this node wrote to the queue's register.
-        catch_up: the catch-up round that must end before the first task starts; 0 once it has ended.
-        unwanted_ns: since when the hash has proposed another node; None while it proposes this node.
+        record: the value that this node wrote to the register that names the queue's owner.
+        catch_up: the round of fetching peers' writes that must end before the first task starts; 0 once it has ended.
+        unwanted_ns: since when rendezvous hashing has preferred another node; None while it prefers this node.
     """
 
     __slots__ = ("catch_up", "record", "unwanted_ns")
@@ -124,10 +125,10 @@ class _Holding:
 
 
 class Ownership:
-    """Decides which queues this node serves, and acquires, transfers and takes over queues on demand.
+    """Decides which queues of durable calls and messages this node runs, and changes their owners when needed.
 
     Args:
-        wake: called with the name of a queue whose permit may have changed.
+        wake: called with the name of a queue for which the result of `permit` may have changed.
     """
 
     def __init__(
@@ -150,7 +151,7 @@ class Ownership:
         self._held: dict[str, _Holding] = {}
         self._acquiring: dict[str, None] = {}
         self._writing: set[str] = set()
-        # By queue: when the last write ended, and whether it failed.
+        # By queue: when this node's last write of its owner ended, and whether it failed.
         self._written: dict[str, tuple[int, bool]] = {}
         self._stand_ins: dict[str, set[str]] = {}
         for key in kernel.replica.keys(MESH_SYSTEM, _STAND_IN_PREFIX):
@@ -185,12 +186,12 @@ class Ownership:
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
 
     def is_held(self, name: str) -> bool:
-        """Whether a queue's register is unchanged since this node acquired the queue."""
+        """Whether this node has acquired a task queue, and the queue's recorded owner is unchanged since."""
         holding = self._held.get(name)
         return holding is not None and holding.record == self._record(name)
 
     def changed(self, key: EntryKey) -> str:
-        """Handles a change in the system `_mesh`. Returns the name of the queue if the entry is its register."""
+        """Handles a changed internal (`_mesh`) entry. If it records a queue's owner, returns the queue's name."""
         if key.key.startswith(_STAND_IN_PREFIX) and key.type_name == _STAND_IN_TYPE:
             self._read_stand_in(key)
         elif key.key.startswith(_QUEUE_PREFIX) and key.type_name == OPAQUE_TYPE:
@@ -239,8 +240,8 @@ class Ownership:
             return False
         if proposed != self._node and proposed in self._routes.reachable:
             if not is_busy and not self._wrote_recently(name):
-                # `previous` names the last node that ran tasks, from which the next owner must fetch the completions.
-                # If this node never got to run any, that is still the owner before it.
+                # `previous` names the last node that ran the queue's tasks, from which the next owner must learn which
+                # tasks are done. If this node never got to run any, that is still the owner before it.
                 has_served = holding is not None and not holding.catch_up
                 self._write(name, record, proposed, self._node if has_served else record.previous)
                 return False
@@ -355,7 +356,7 @@ class Ownership:
         """Reads the set of queues whose tasks a node has been running without a majority (its *stand-in set*).
 
         If a queue that this node owns has left the set, this node first fetches its peers' writes, so that it does not
-        repeat the tasks that the stand-in completed.
+        repeat the tasks that the other node completed.
         """
         node, view = key.key.removeprefix(_STAND_IN_PREFIX), self._kernel.replica.read(key)
         value = None if view is None else view.value()

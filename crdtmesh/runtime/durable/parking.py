@@ -12,7 +12,8 @@ from crdtmesh.runtime.durable.task import TaskList
 class Parking:
     """Tracks which actors' due tasks the dispatcher should try to start, and which it has set aside (*parked*).
 
-    A task list is parked while this node may not run its tasks. It costs no work until its queue is woken.
+    A task list is parked while this node may not run its tasks. It costs no work until `wake_queue` is called for its
+    queue, the set of task lists that one node owns.
     """
 
     def __init__(self) -> None:
@@ -31,7 +32,7 @@ class Parking:
         return bool(self._parked)
 
     def wake(self, task_list: TaskList) -> None:
-        """Asks the dispatcher to try to start the tasks in a list."""
+        """Asks the dispatcher to try to start one actor's due calls or messages."""
         self._ready[task_list] = None
 
     def wake_queue(self, name: str) -> None:
@@ -41,7 +42,7 @@ class Parking:
             self._ready[task_list] = None
 
     def wake_all(self) -> None:
-        """Asks the dispatcher to retry all task lists that were set aside."""
+        """Asks the dispatcher to retry all due tasks that were set aside because this node could not run them."""
         for name in list(self._parked):
             self.wake_queue(name)
 
@@ -56,14 +57,14 @@ class Parking:
         return task_list
 
     def park(self, task_list: TaskList, name: str) -> None:
-        """Sets a task list aside until its queue `name` is woken. The list must have come from `next`."""
+        """Sets aside due tasks that this node may not run, until `wake_queue(name)`. The list must come from `next`."""
         self._queue_of[task_list] = name
         self._parked.setdefault(name, {})[task_list] = None
 
     def probe(self, most: int) -> list[TaskList]:
-        """Wakes and returns one set-aside task list from each of up to `most` queues, round-robin.
+        """Has the dispatcher retry one set-aside task list from each of up to `most` queues, and returns those lists.
 
-        This periodic probe notices changes of ownership that no event reports.
+        The queues take turns. This periodic probe notices changes of a queue's owner that no event reports.
         """
         found: list[TaskList] = []
         for _ in range(min(most, len(self._parked))):

@@ -2,8 +2,8 @@
 
 Offsets are now keyed by *track*, a handler's permanent name (`projection_tracks`). The track takes the old method name
 if that is known: the method was not renamed, `was=` states the name, or a host on another node still uses it. If the
-method was renamed during the upgrade, the old name is lost. Its offsets are then recognised by the generation of the
-source's history, which is stored with each offset.
+method was renamed during the upgrade, the old name is lost. Its offsets are then recognised by the generation (the
+creation id) of the followed actor's history, which is stored with each offset.
 """
 
 from collections.abc import Sequence
@@ -19,11 +19,11 @@ from crdtmesh.runtime.state.history.reading import last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 UNKNOWN: Final = -1
-"""Replaces an offset from an older release that cannot be migrated, because it is unclear which one is meant."""
+"""Marks a projection offset that cannot be migrated, because it is unclear which old offset is the handler's."""
 
 
 class StoredOffsets:
-    """All offsets of one projection, as stored on this node. Complexity of each method: O(sources)."""
+    """Matches a projection's stored offsets to its handlers after an upgrade. A method may scan all followed actors."""
 
     def __init__(self, replica: Replica, actor: ActorAddress) -> None:
         self._replica = replica
@@ -32,7 +32,7 @@ class StoredOffsets:
         self.offsets = all_offsets(replica, state, live_lineage(replica.written(state)).places)
 
     def is_used(self, follow: Follow, name: str) -> bool:
-        """Returns True if the projection has stored anything for a source under this method name."""
+        """Whether the projection has stored a start time, or an offset in a followed actor, under this method name."""
         following = ProjectionSource(self._actor, follow._replace(track=name))
         if self._replica.read(following.since) is not None:
             return True
@@ -60,10 +60,10 @@ class StoredOffsets:
     def adopted(self, tracks: Sequence[Track]) -> dict[tuple[bytes, int], int]:
         """Returns the older release's offsets that renamed handlers inherit, by offset name and history generation.
 
-        An old offset is matched to its source by the generation of the source's history. Sources that were created in
-        the same millisecond have the same generation, so their offsets can be assigned only if the projection had
-        applied all their events. Otherwise the offset is UNKNOWN, until the program states the method's old name with
-        `was=`.
+        An old offset is matched to its source (a followed actor) by the generation of the source's history, which
+        changes when an actor is recreated. Sources that were created in the same millisecond have the same generation,
+        so their offsets can be assigned only if the projection had applied all their events. Otherwise the offset is
+        UNKNOWN, until the program states the method's old name with `was=`.
         """
         orphans = dict(self.offsets)
         found: dict[tuple[bytes, int], int] = {}

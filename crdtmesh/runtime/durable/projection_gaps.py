@@ -5,8 +5,8 @@ the events that they have not applied. It must do so at that moment, because not
 event may still be in flight to the projection, so the projection's owner removes an event from the gap if it is applied
 after all. The owner also records the events that were skipped.
 
-The gaps are a replicated companion entry of the projection's state. They are listed until an operator drops them or
-rebuilds the projection.
+The gaps are stored in a hidden, replicated entry next to the projection's state. They are listed until an operator
+drops them or rebuilds the projection.
 """
 
 from collections.abc import Mapping
@@ -39,14 +39,14 @@ TOO_LARGE: Final = "the source's state or metadata was too large for an event"
 
 
 class Gap(NamedTuple):
-    """A range of one source's events that a projection has not applied and never will.
+    """A range of events of one followed actor (the *source*) that a projection has not applied and never will.
 
     Attributes:
         action: the handler.
         track: the handler's permanent name (`projection_tracks`).
         followed: the followed actor or template.
-        source: the key of the source's state; empty in an overflow record.
-        life: the generation of the history.
+        source: the key of the source's state; empty if the gap only counts the events missed beyond `GAPS_MAX` ranges.
+        life: the generation of the source's history, which changes when the source is deleted and recreated.
         first, last: the range of sequence numbers that contains the missed events.
         missed: how many events there were.
         cause: DELETED, TRUNCATED, SKIPPED or TOO_LARGE.
@@ -65,7 +65,7 @@ class Gap(NamedTuple):
     at_ms: int
 
     def describe(self, system: str) -> str:
-        """Returns the text for operators."""
+        """Describes the missed events and their cause, for operators."""
         if not self.source:
             return f"missed {self.missed} more events of {system}/{self.followed}: {self.cause}"
         source = address_of(system, self.source)
@@ -163,9 +163,10 @@ class Gaps:
                 self._store(following.actor, name, gap._replace(missed=missed) if missed > 0 else None)
 
     def verify(self, actor: ActorAddress) -> None:
-        """Rechecks the events that a projection is said to have missed from deleted sources, against its offsets.
+        """Compares a projection's offsets with the events of deleted actors that are recorded as missed by it.
 
-        The node that deleted a source may have had outdated offsets, and so may have counted applied events as missed.
+        The node that deleted a followed actor may have had outdated offsets, and so may have counted applied events as
+        missed.
         """
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():
@@ -178,7 +179,7 @@ class Gaps:
                         self.applied(following, EntryKey(actor.system, gap.source, OPAQUE_TYPE), gap.life, 1, offset)
 
     def totals(self) -> list[GapTotal]:
-        """Returns the missed events by projection and followed actor or template. Complexity: O(gaps)."""
+        """Counts the missed events by projection and followed actor or template. Complexity: O(n log n) for n gaps."""
         found: dict[tuple[ActorAddress, str], GapTotal] = {}
         for actor, gaps in self.by_actor.items():
             for gap in sorted(gaps.values(), key=lambda each: each.at_ms):

@@ -17,8 +17,9 @@ from crdtmesh.runtime.state.history.offsets import generation_of, offset_in
 from crdtmesh.runtime.state.history.reading import events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-# Bounds the cost of one request for the lag. For each handler, it measures at most this many sources of each kind:
-# behind, changed and not yet scanned. One source takes about 30 µs.
+# Bounds the cost of measuring a projection's lag. For each handler, one request checks at most this many followed
+# actors from each of three sets: known to have unapplied events, changed, and never checked. One actor takes about 30
+# µs.
 MEASURED_MAX: Final = 128
 
 # To compute the lag of a handler that wants only the events of some actions (`Follow.routes`), at most this many events
@@ -27,7 +28,7 @@ _FILTERED_MAX: Final = 256
 
 
 class Unapplied(NamedTuple):
-    """A handler's unapplied events from one source: their count, and the first event's sequence number and time."""
+    """One actor's events that a projection has yet to apply: their count, and the first's sequence number and time."""
 
     events: int = 0
     first: int = 0
@@ -35,7 +36,7 @@ class Unapplied(NamedTuple):
 
 
 def start_of(replica: Replica, following: ProjectionSource, source: EntryKey) -> int:
-    """Returns a handler's initial offset in a source's history, for use if no offset is stored yet."""
+    """Returns the offset at which a projection's handler starts in a followed actor's history, if none is stored."""
     since_ms = following.since_ms(replica)
     if since_ms is None:
         return tail_in(replica, source).last
@@ -50,10 +51,10 @@ def unapplied(
     after: int = 0,
     places: bytes | None = None,
 ) -> Unapplied:
-    """Returns the stored events after `after` and up to `last` that a handler wants and has not applied.
+    """Counts a followed actor's events after `after` and up to `last` that a handler wants and has not applied.
 
     Args:
-        places: the offsets in the projection's state, if the caller has already read them.
+        places: the encoded offsets from the projection's state, if the caller has already read them.
     """
     tail = tail_in(replica, source)
     if places is None:
@@ -71,21 +72,22 @@ def unapplied(
     wanted = [(place, event.at_ms) for place, event in read if follow.action_for(event.action)]
     if wanted:
         return Unapplied(len(wanted) + last - after - len(read), wanted[0][0], wanted[0][1])
-    # None of the events read is wanted. The offset never advances over unwanted events, so they may be long past and
-    # say nothing about the lag. Check the latest events instead.
+    # The handler wants none of the events that were read. Its offset never advances over such events, so they may be
+    # long past and say nothing about the lag. Check the latest events instead.
     if follow.routes and read and read[-1][0] < last:
         return unapplied(replica, following, source, last, max(read[-1][0], last - _FILTERED_MAX), places)
     return Unapplied(last - after - len(read), after + len(read) + 1, 0)
 
 
 class _Backlog:
-    """The sources for which one handler may have unapplied events.
+    """The followed actors (*sources*) whose events a projection's handler may not have applied yet.
 
     Attributes:
         changed: sources that have changed since they were measured, in order.
         behind: sources that had unapplied events when they were measured.
         unseen: yields the sources that the initial scan has not measured yet.
-        offsets_life: the generation of the projection's offsets at the last request.
+        offsets_life: the generation of the projection's offsets when last measured; it changes if the projection is
+            rebuilt.
     """
 
     def __init__(self, sources: Iterator[EntryKey]) -> None:
@@ -120,7 +122,7 @@ class LagMeter:
                     backlog.changed[key] = None
 
     def measure(self) -> dict[tuple[ActorAddress, str], Unapplied]:
-        """Returns the unapplied events by projection and followed actor or template."""
+        """Counts the events that are not applied yet, by projection and followed actor or template."""
         before, self._backlogs = self._backlogs, {}
         totals: dict[tuple[ActorAddress, str], Unapplied] = {}
         for followings in self._tracks.by_source.values():

@@ -1,4 +1,4 @@
-"""The projections that this node owns, and the sources that their handlers follow.
+"""Starts the projections that this node owns, and tracks which actors their handlers follow.
 
 A *source* is an actor whose events a handler consumes, and a *track* is a handler's stored, permanent identity.
 
@@ -48,8 +48,8 @@ _RESOLVE_AGAIN_NS: Final = 500_000_000
 def is_followed(key: EntryKey) -> bool:
     """Whether a change of this entry can concern projections.
 
-    That holds for every opaque state, which may have events, and for the entries with a projection's tracks, gaps and
-    start times.
+    That holds for every opaque state, which may have events, and for the entries that record a projection's handlers,
+    their start times and their missed events.
     """
     if key.system == MESH_SYSTEM:
         return False
@@ -64,14 +64,14 @@ class MajorityRequests:
         self._last = 0
 
     def ticket(self, done: Callable[[bool], None]) -> Hashable:
-        """Returns a ticket for the replica. `done` gets True if the request succeeds."""
+        """Returns a token that identifies a new request to the replica. `done` gets True if the request succeeds."""
         self._last += 1
         ticket = ("follow", self._last)
         self._waiting[ticket] = done
         return ticket
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Runs the callback of a ticket. Tickets of other components are ignored."""
+        """Runs the callback of the request with this ticket. Tickets of other components are ignored."""
         if (done := self._waiting.pop(ticket, None)) is not None:
             done(is_confirmed)
 
@@ -84,9 +84,9 @@ class OwnedProjection:
         is_resolving: the read of its tracks (the stored identities of its handlers) has started or is complete.
         tracks: the tracks that a majority has stored.
         followings: the handlers that get events; empty until the tracks are stored.
-        ambiguous: the handlers that wait because their track is ambiguous, each with a message for operators.
-        adopted: see `StoredOffsets.adopted`.
-        offsets_life: the generation of its offsets; 0 if it has none.
+        ambiguous: the handlers that wait because they match several stored tracks, each with a message for operators.
+        adopted: the offsets that renamed handlers inherit from an older release (`StoredOffsets.adopted`).
+        offsets_life: the generation of its offsets, which changes if its state is deleted; 0 if it has none.
         checked_version: the version of the state entry when `offsets_life` was last read.
     """
 
@@ -106,7 +106,7 @@ class ProjectionSources:
     """Starts the projections that this node owns, and finds the handlers that consume a changed actor's events.
 
     Args of the constructor:
-        schedules: the heap in which sources are marked as due.
+        schedules: the scheduler's heap, into which followed actors are put when they may have new events.
         owns: returns whether this node runs an actor's durable work.
         arm: is called when something may be due earlier.
 
@@ -114,7 +114,7 @@ class ProjectionSources:
         owned: the projections whose events this node delivers.
         observers: are called with each changed opaque state and companion entry.
         on_reset: is called with a projection whose state was deleted.
-        remote_actions: returns the actions of an actor on each other node that offers it.
+        remote_actions: returns the actions of an actor on each other node that hosts it.
     """
 
     def __init__(
@@ -147,7 +147,7 @@ class ProjectionSources:
         return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), [])
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Registers the definition of an actor that a host offers."""
+        """Records a host's definition of an actor, if the actor is or was a projection."""
         actor = definition.address
         before = self._declared.get(actor)
         if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
@@ -231,10 +231,10 @@ class ProjectionSources:
         return generation_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
-        """Continues to start a projection, after one of its bookkeeping entries has become due.
+        """Takes the next step in starting a projection, when the scheduler reports one of its hidden entries as due.
 
         For the entry with its tracks (the stored identities of its handlers), reads them from a majority. For the entry
-        with a handler's start time, schedules a check of all that handler's sources.
+        with a handler's start time, schedules a check for new events at all actors that the handler follows.
         """
         actor = owner_of(key)
         owned = self.owned.get(actor)
@@ -250,7 +250,7 @@ class ProjectionSources:
                 self._write(key, [track.put() for track in owned.tracks])
         if owned.is_resolving:
             return
-        if not self._kernel.lease.is_current:  # without a catch-up, this node may lack offsets that need migrating
+        if not self._kernel.lease.is_current:  # this node may lack offsets that an older release stored elsewhere
             self._resolve_later(owned)
             return
         owned.is_resolving = True
@@ -258,7 +258,10 @@ class ProjectionSources:
         self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns)
 
     def _scan(self, owned: OwnedProjection, following: ProjectionSource) -> None:
-        """Stores a handler's start time if it has none, and makes all its sources due."""
+        """Schedules a check for new events at all actors that a handler follows.
+
+        If the time from which the handler gets events is not stored yet, stores that time first.
+        """
         if following.since_ms(self._replica) is None:
             try:
                 self._write(following.since, [Operation("set", (owned.since_ms,))])
@@ -292,7 +295,7 @@ class ProjectionSources:
         tracks, ambiguous = self._matched(owned, stored)
         is_guess = not stored and any(track.adopted_ms for track in tracks)
         if is_guess and not (self._kernel.records_owners or self._kernel.lease.may_take_over):
-            self._resolve_later(owned)  # wait, because an older node may yet announce the method's earlier name
+            self._resolve_later(owned)  # an older node may yet announce a renamed handler's old method name
             return
         try:
             if not stored:
@@ -350,7 +353,7 @@ class ProjectionSources:
         whether it is certain to be the right one.
         """
         definition = owned.definition
-        if not follow.action:  # Spawn's projections have always stored their offsets without a method name
+        if not follow.action:  # projections of the Spawn protocol store their offsets without a method name
             return "", True
         earlier = list(definition.handler(follow.action).was)
         # A host on an older node may still run the method under its earlier name, and will store offsets under it.
@@ -363,7 +366,7 @@ class ProjectionSources:
         return (earlier[0] if len(earlier) == 1 else follow.action), False
 
     def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
-        """Gives each handler that may have been renamed during an upgrade the earliest start time that no handler uses.
+        """Gives handlers that may have been renamed during an upgrade the earliest stored start time that is unused.
 
         Older releases stored the time from which a handler gets events under the method's name, so a rename orphans it.
         """

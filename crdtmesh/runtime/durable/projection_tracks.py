@@ -1,12 +1,12 @@
 """Tracks: a permanent identity for each handler of a projection, which survives renaming the handler's method.
 
-A projection stores an offset for each pair of handler and source. The offsets are stored under the name of the
+A projection stores an offset for each pair of handler and followed actor. The offsets are stored under the name of the
 handler's *track*, which is the method's original name. When a host declares a changed set of methods, the methods are
 matched to the stored tracks by name and by the events that they take. If that is ambiguous, the handler waits and the
 projection says why, because a wrong guess would count events twice or never.
 
-The tracks are a replicated companion entry of the projection's state. They also tell nodes without a host which actors
-are followed, so that these nodes can report lag and gaps.
+The tracks are stored in a hidden, replicated entry next to the projection's state. They also tell nodes without a host
+which actors are followed, so that these nodes can report lag and missed events.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,7 +24,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow, Handler
 from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
 
 FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
-"""Follows a projection's key in the keys of its bookkeeping: its handlers, missed events and start times."""
+"""Key infix, after a projection's key, of the entries with its handlers, their start times and missed events."""
 
 TRACKS_MARK: Final = f"{FOLLOWS_MARK}tracks"
 MAP_TYPE: Final = "LWWMap"
@@ -53,7 +53,7 @@ class ProjectionSource(NamedTuple):
         return EntryKey(self.actor.system, f"{state_key(self.actor)}{FOLLOWS_MARK}{name}", SINCE_TYPE)
 
     def name_of(self, source: ActorAddress) -> bytes:
-        """Returns the name under which the projection stores this handler's offset in a source's history."""
+        """Returns the name under which the projection stores this handler's offset in a followed actor's history."""
         track = self.follow.track or self.follow.action
         return blake2b("\0".join((track, *source)).encode(), digest_size=SOURCE_BYTES).digest()
 
@@ -108,7 +108,7 @@ class Track(NamedTuple):
     adopted_ms: int = 0
 
     def put(self) -> Operation:
-        """Returns the operation that stores the track."""
+        """Returns the map operation that stores this handler identity."""
         follow = self.follow
         routes: list[PlainValue] = [list(route) for route in follow.routes]
         declared: list[PlainValue] = [follow.action, follow.source, follow.from_start, routes, follow.since_ms]
@@ -116,9 +116,9 @@ class Track(NamedTuple):
         return Operation("put", (f"{follow.source}\0{follow.track}", value))
 
     def continued_by(self, follow: Follow, handler: Handler) -> "Track":
-        """Returns the track updated to its handler's latest declaration.
+        """Returns this handler identity, updated to the handler's latest declaration.
 
-        It keeps its name, and lists old method names.
+        The name under which its offsets are stored stays the same, and the method's former names go into `earlier`.
         """
         names = [
             name for name in dict.fromkeys((self.follow.action, *handler.was, *self.earlier)) if name != follow.action

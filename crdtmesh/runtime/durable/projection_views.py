@@ -15,11 +15,11 @@ from crdtmesh.runtime.turns.replies import Replies
 
 
 class ViewCalls:
-    """Calls of views that wait for the query service.
+    """Passes calls of views (SQL queries over a projection's rows) to the node's query service, and replies to them.
 
     Attributes:
         on_query: gets the number of a turn and its call. The service must later call `answer` or `fail`.
-        on_change: gets each changed opaque state and companion entry while there are tables.
+        on_change: gets the key of each changed opaque state or related hidden entry, if any view table is declared.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies) -> None:
@@ -34,17 +34,17 @@ class ViewCalls:
         self._kernel.view_tables = dict(tables)
 
     def changed(self, key: EntryKey) -> None:
-        """Forwards a change of an opaque state or a companion entry to the query service."""
+        """Reports a changed state, or one of its hidden entries, to the SQL query service, as it may hold view rows."""
         if self._kernel.view_tables:
             self.on_change(key)
 
     def is_partial(self, actor: ActorAddress) -> bool:
-        """Returns True if a projection's table is incomplete, because some of its states were not stored as rows."""
+        """Whether a projection's SQL view table is incomplete, because some of its states were not stored as rows."""
         lineage = live_lineage(self._kernel.replica.written(state_of(actor)))
         return bool(lineage.places) if lineage.rows is None else lineage.rows.is_partial
 
     def unavailable(self) -> str:
-        """Returns why this node cannot answer views yet, or an empty string."""
+        """Returns why this node cannot answer SQL view queries yet, or an empty string."""
         self._has_caught_up = self._has_caught_up or self._kernel.lease.may_run_own_work
         if not self._has_caught_up:
             return "this node has not caught up with the others since it started"
@@ -53,13 +53,13 @@ class ViewCalls:
         return ""
 
     def take(self, turn: Turn, now_ns: int) -> None:
-        """Forwards a call of a view to the query service."""
+        """Forwards a call of an SQL view to the query service, which later calls `answer` or `fail`."""
         del now_ns
         turn.kind, turn.phase = TurnKind.READ, TurnPhase.HELD
         self.on_query(turn.number, turn.call)
 
     def answer(self, number: int, type_url: str, payload: bytes) -> None:
-        """Replies to a call of a view.
+        """Replies to a call of an SQL view with the query's result.
 
         The reply is held until this node's writes, which it may reflect, are on disk.
         """
@@ -67,6 +67,6 @@ class ViewCalls:
             self._replies.hold(turn, type_url, payload)
 
     def fail(self, number: int, code: ErrorCode, message: str) -> None:
-        """Ends a call of a view with an error."""
+        """Ends a call of an SQL view with an error."""
         if (turn := self._kernel.live.get(number)) is not None:
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)

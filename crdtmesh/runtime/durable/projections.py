@@ -47,10 +47,11 @@ from crdtmesh.runtime.state.linearizable_registers import current, live_lineage
 from crdtmesh.runtime.work_counts import Lag
 
 # The default retry policy of a projection's handler. An event is retried forever and never becomes a dead letter,
-# because the later events of its source must not be applied before it.
+# because the later events of the same actor must not be applied before it.
 EVENT_DEFAULTS: Final = Defaults(RetryPolicy(ATTEMPTS_MAX, 1_000, 5_000, 0.0), retries_errors=True)
 
-# Errors after which an immediate retry may succeed: the offset has changed since it was read, or the mailbox was full.
+# Errors after which an immediate retry may succeed: the projection's offset has changed since it was read, or its
+# mailbox was full.
 _RETRIED_AT_ONCE: Final = frozenset({ErrorCode.UNDONE, ErrorCode.MAILBOX_FULL})
 
 _NO_QUORUM: Final = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority has reported the offset")
@@ -62,24 +63,24 @@ _UNKNOWN_OFFSET: Final = (
 
 
 class Task(NamedTuple):
-    """The unit of delivery: one handler of a projection, paired with the state entry of one source."""
+    """The unit of event delivery: one handler of a projection, and the state key of one actor that it follows."""
 
     following: ProjectionSource
     source: EntryKey
 
 
 def id_of(task: Task) -> str:
-    """Returns the id under which operators see a stuck task: 12 hexadecimal digits."""
+    """Returns the id (12 hexadecimal digits) by which operators retry or skip an event on which a handler fails."""
     (actor, follow), source = task
     return blake2b("\0".join((*actor, follow.action, *source)).encode(), digest_size=6).hexdigest()
 
 
 class _Page(NamedTuple):
-    """The next events of a source for a handler.
+    """The next events of a followed actor that are to be delivered to a projection's handler.
 
     Attributes:
-        before: the handler's offset.
-        is_sure: the offset is embedded in the projection's state. Otherwise a majority has to be asked for it.
+        before: the handler's offset: the sequence number of the last event that it has applied.
+        is_sure: the projection's state alone determines the offset. Otherwise a majority has to be asked for it.
         events: (sequence number, event) pairs.
         is_settled: a majority has confirmed the events.
     """
@@ -92,11 +93,11 @@ class _Page(NamedTuple):
 
 
 class _Problem(NamedTuple):
-    """Why a projection's handler makes no progress with the events of one source.
+    """Why a projection's handler makes no progress with the events of one followed actor.
 
     Attributes:
         reason: for operators.
-        event: the generation and sequence number of the event that fails; None if the event is not the cause.
+        event: the history generation and sequence number of the event that fails; None if the event is not the cause.
         attempts: how often it has failed.
         retry_ns: the monotonic time of the next attempt.
         is_skipped: an operator wants the event skipped.
@@ -110,13 +111,14 @@ class _Problem(NamedTuple):
 
 
 class _Batch:
-    """Events of one source that are in flight to one handler.
+    """Events of one followed actor that are in flight to one handler of a projection.
 
     Attributes:
-        unanswered: how many events have no outcome yet; 0 while a majority is being asked.
+        unanswered: how many events have no outcome yet; 0 before they are sent, while a majority confirms them or the
+            offset.
         has_progressed: at least one event was applied.
         failure: the failure that stopped the remaining events.
-        failed: the generation and sequence number of the failed event; None if the failure was transient.
+        failed: the history generation and sequence number of the failed event; None if the failure was transient.
     """
 
     __slots__ = ("failed", "failure", "has_progressed", "unanswered")
@@ -132,9 +134,9 @@ class _Lane:
     """The events that are in flight to one projection.
 
     Attributes:
-        batches: the batch in flight for each task.
+        batches: the events in flight for each pair of handler and followed actor.
         count: the number of their events.
-        waiting: the tasks that wait for free capacity, in order.
+        waiting: the pairs that wait because too many events are in flight, in order.
     """
 
     __slots__ = ("batches", "count", "waiting")
@@ -149,14 +151,14 @@ class Projections:
     """Delivers events to the projections that this node owns.
 
     Args of the constructor:
-        schedules: the heap in which sources are marked as due.
+        schedules: the scheduler's heap, into which followed actors are put when they may have new events.
         workflows: calls the projections.
         activations: the stateful activations, by the key of their state.
         owns: returns whether this node runs an actor's durable work.
         arm: is called when something may be due earlier.
 
     Attributes:
-        sources: which projection follows which source.
+        sources: which projection follows which actors.
         gaps: the events that projections have missed.
     """
 
@@ -195,7 +197,11 @@ class Projections:
         return self._kernel.agreed_ms
 
     def due(self, key: EntryKey) -> None:
-        """Handles a due entry: delivers a source's new events, rechecks a projection's gaps, or starts a projection."""
+        """Handles a key that the scheduler reports as due.
+
+        Depending on the key, delivers a followed actor's new events, rechecks the events that a projection has missed,
+        or starts a projection.
+        """
         if key.key.endswith(GAPS_MARK):
             self.gaps.verify(owner_of(key))
         elif SEPARATOR in key.key:
@@ -210,7 +216,7 @@ class Projections:
         self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
 
     def _check(self, task: Task) -> None:
-        """Delivers one source's next events to one handler, unless some are in flight or a retry is not due yet."""
+        """Delivers a followed actor's next events to one handler, unless some are in flight or a retry is not due."""
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()
         if not self.sources.owns(task.following) or task in lane.batches:
@@ -221,7 +227,7 @@ class Projections:
         page = self._page(task)
         problem = self._problems.get(task)
         if not page.events:
-            if problem is not None and problem.reason != _UNKNOWN_OFFSET:  # the source was deleted, for example
+            if problem is not None and problem.reason != _UNKNOWN_OFFSET:  # e.g. the followed actor was deleted
                 del self._problems[task]
             return
         if problem is not None and self._kernel.now_ns < problem.retry_ns:
@@ -250,7 +256,7 @@ class Projections:
             self._problems[task] = _Problem(_UNKNOWN_OFFSET)
         elif task in self._problems and self._problems[task].reason == _UNKNOWN_OFFSET:
             del self._problems[task]
-        if before is None or adopted == UNKNOWN:  # None: this node has not received the new generation yet
+        if before is None or adopted == UNKNOWN:  # None: the actor was recreated, and this node lacks its new history
             return _Page(life, 0, True, [], True)
         after = before or adopted or start_of(self._replica, following, source)
         if following.follow.routes:
@@ -260,7 +266,7 @@ class Projections:
         return _Page(life, before, is_sure, found.events, not found.events or found.events[-1][0] <= found.settled)
 
     def _routed(self, task: Task, life: int, after: int) -> Page:
-        """Returns the next events for a handler that follows only some actions of its source."""
+        """Returns the next events for a projection's handler that wants only the events of some actions."""
         passed = self._passed.get(task, (life, 0))
         after = max(after, passed[1]) if passed[0] == life else after
         found = events_after(self._replica, task.source, after, most=IN_FLIGHT_PER_ACTOR_MAX)
@@ -277,7 +283,7 @@ class Projections:
     # --- for operators
 
     def stuck(self) -> Iterator[tuple[Task, str]]:
-        """Yields each (handler, source) pair on this node that makes no progress, with the reason."""
+        """Yields each (handler, followed actor) pair on this node that makes no progress, with the reason."""
         for actor, owned in list(self.sources.owned.items()):
             for following, reason in owned.ambiguous.items():
                 yield Task(following, EntryKey(actor.system, following.follow.source, OPAQUE_TYPE)), reason
@@ -286,7 +292,7 @@ class Projections:
                 yield task, problem.reason
 
     def retry(self, name: str, *, skips: bool = False) -> bool:
-        """Retries a stuck task at once, or skips its failing event. Returns False if this node has no such task."""
+        """Retries or skips the event with this id, on which a projection fails. Returns False if it is unknown here."""
         for task, problem in list(self._problems.items()):
             if id_of(task) == name and self.sources.owns(task.following) and not (skips and problem.event is None):
                 self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)
@@ -336,7 +342,7 @@ class Projections:
         self._replica.read_at(key, level=MAJORITY, ticket=ticket, timeout_ns=ASK_TIMEOUT_NS, now_ns=self._kernel.now_ns)
 
     def _confirm(self, task: Task, page: _Page, asked_under: int) -> None:
-        """Delivers a page of events, after making sure that a majority has the source's write that produced them."""
+        """Delivers events to a projection, after making sure that a majority has the write that produced them."""
         if page.is_settled:
             self._deliver(task, page, asked_under)
             return
@@ -355,8 +361,8 @@ class Projections:
             if is_confirmed:
                 self._deliver(task, page, asked_under)
             elif has_new_ballot():
-                self._ended(task, "")  # the source has a new activation, so read its events again
-            else:  # rewrite the state, or a new activation of the source might not find these events
+                self._ended(task, "")  # the followed actor has a new activation, so read its events again
+            else:  # rewrite the followed actor's state, or its next activation might not find these events
                 update = Update(source, (), timeout_ms=ASK_TIMEOUT_NS // MS_NS, wants_value=False)
                 self._workflows.change(update, (), now_ns=self._kernel.now_ns, done=written_again)
 
@@ -401,7 +407,7 @@ class Projections:
             )
 
     def _answered(self, task: Task, delivery: EventDelivery, skip_cause: str, answer: CallFailure | str) -> None:
-        """Handles the outcome of one delivery."""
+        """Handles the outcome of delivering one event to a projection."""
         lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
         batch = lane.batches[task]
         lane.count -= 1
@@ -411,7 +417,7 @@ class Projections:
             self.gaps.applied(task.following, task.source, life, place, place)
             if skip_cause:
                 self.gaps.add(task.following, task.source, life, (place, place, 1), skip_cause)
-        # Record the failure that is the cause, not the `undone` errors of the events after it.
+        # When an event fails, the events after it are refused with `UNDONE`. Record the original failure instead.
         elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
             batch.failure = answer
             batch.failed = None if is_transient(answer) else (life, place)
@@ -419,7 +425,7 @@ class Projections:
             self._ended(task, batch.failure or "")
 
     def _ended(self, task: Task, answer: CallFailure | str) -> None:
-        """Ends a batch, schedules the retry of its failed events, and fills the freed capacity."""
+        """Ends the delivery of a batch of events, schedules a retry if it failed, and starts waiting deliveries."""
         actor = task.following.actor
         lane = self._lanes[actor]
         batch = lane.batches.pop(task)

@@ -1,8 +1,8 @@
 """Deletes expired events from the histories of idle actors.
 
 An actor that writes truncates its own history (`history.archiving`). Idle actors are swept by their owner, a few states
-at a time. A state with expired events gets a no-op update. Like any other write, that update folds the expired events
-into the base snapshot and removes them.
+at a time. A state with expired events gets a no-op update. Like any other write, that update removes the expired
+events, and stores the state that they led to as the history's base snapshot.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -24,22 +24,22 @@ from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_e
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 SWEEP_MARK: Final = f"{SEPARATOR}ageing"
-"""The suffix of the key under which the next sweep of an actor or template is scheduled."""
+"""The suffix of the scheduler key for the next check of an actor or template for expired history events."""
 
-# How many states a sweep checks at once (about 5 ms), and the pause between such batches. A sweep of a million states
-# takes about three and a half hours.
+# How many states a sweep for expired history events checks at once (about 5 ms), and the pause between such batches. A
+# sweep of a million states takes about three and a half hours.
 _AT_ONCE: Final = 16
 _PAUSE_NS: Final = 200_000_000
 
-# The most empty updates that one sweep makes to a state. The first truncates the history, and each further update
-# deletes a limited number of the truncated blocks.
+# The most no-op updates that one sweep makes to a state. The first truncates the history, and each further update
+# deletes a limited number of the entries that held the truncated events.
 _WRITES_MAX: Final = 8
 
 _MS_NS: Final = 1_000_000
 
 
 class RetentionSweep:
-    """Applies retention to the actors that hosts of this node declare.
+    """Periodically deletes expired history events of the actors that this node's hosts declare.
 
     Args of the constructor:
         schedules: holds the time of the next sweep.
@@ -60,7 +60,7 @@ class RetentionSweep:
         kernel.replica.remove_with(self._companions_of)
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Schedules sweeps for an actor that a host offers, if it has a history."""
+        """Schedules periodic checks for expired events, if this newly declared actor keeps a history."""
         key = EntryKey(definition.address.system, f"{state_key(definition.address)}{SWEEP_MARK}", OPAQUE_TYPE)
         is_new = definition.history_ms and key not in self._history_ms
         self._history_ms[key] = definition.history_ms
@@ -95,7 +95,7 @@ class RetentionSweep:
         return entries_of(kernel.replica, key)
 
     def _schedule_next(self, key: EntryKey) -> None:
-        """Schedules the next sweep."""
+        """Schedules the next check of an actor or template for expired events."""
         rest_ms = check_interval_ms(self._history_ms[key])
         self._schedules.schedule_after(key, now_ns=self._kernel.now_ns, after_ns=rest_ms * _MS_NS)
 
@@ -104,7 +104,7 @@ class RetentionSweep:
         yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
 
     def _truncate(self, state: EntryKey, history_ms: int, writes: int) -> None:
-        """Makes empty updates to a state, at most `writes` of them, until its expired events have been deleted."""
+        """Deletes a state's expired history events by up to `writes` no-op updates; any write applies retention."""
         kernel = self._kernel
         if not (writes and may_truncate(kernel)):
             return
@@ -119,5 +119,5 @@ class RetentionSweep:
 
 
 def is_sweep(key: EntryKey) -> bool:
-    """Returns True if a key in the heap of due times stands for a sweep."""
+    """Whether a key in the scheduler's heap stands for a check for expired history events."""
     return key.key.endswith(SWEEP_MARK)

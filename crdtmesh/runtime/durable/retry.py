@@ -46,14 +46,14 @@ _INTERRUPTED: Final = frozenset({ErrorCode.HOST_LOST, ErrorCode.PEER_LOST, Error
 
 
 class Defaults(NamedTuple):
-    """How one kind of task is retried if its action declares no policy.
+    """How one kind of task (calls, messages or jobs) is retried if its action declares no retry policy.
 
     Attributes:
         policy: the number of attempts and the backoff.
         interruptions: errors with an unknown outcome that are retried. They get at least this policy's attempts even
             if an action declares fewer, because delivery is at least once.
-        retries_errors: all other failures are retried too, including refusals.
-        no_host_ms: the pause after `no_host`.
+        retries_errors: all other failures are retried too, even if the handler deliberately rejected the task.
+        no_host_ms: the pause before a retry if the target had no host.
     """
 
     policy: RetryPolicy
@@ -81,7 +81,7 @@ class Retry(NamedTuple):
 
     Attributes:
         delay_ns: the pause before the next attempt.
-        attempts: how many attempts count so far; unchanged after a transient failure.
+        attempts: how many attempts count toward the policy's limit so far; unchanged after a transient failure.
     """
 
     delay_ns: int
@@ -97,7 +97,7 @@ def decide(
         defaults: the defaults for the task's kind.
         declared: the policy of its action, if it has one.
         failure: how this execution ended.
-        attempts: how many earlier attempts count.
+        attempts: how many earlier attempts count toward the policy's limit.
         age_ms: time since the task was due.
         name: identifies the task. The jitter is derived from it, so that the simulator stays deterministic.
     """

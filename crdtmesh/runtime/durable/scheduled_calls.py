@@ -1,9 +1,9 @@
 """The stored format of durable and delayed calls, and the heap of their due times.
 
-A call is one replicated entry whose key contains its due time. A turn's calls are companion entries of its state
-(`runtime.state.durable_calls`), and clients' calls are in the system `_mesh`. Every node keeps the due times of all
-calls in a heap, which is filled from the keys at startup and costs nothing until the first call is due. Cron schedules,
-projections and retention put their own keys into the same heap.
+A call is one replicated entry whose key contains its due time. The calls that a turn requests are hidden entries next
+to its actor's state (`runtime.state.durable_calls`), and clients' calls are in the system `_mesh`. Every node keeps the
+due times of all calls in a heap, which is filled from the keys at startup and costs nothing until the first call is
+due. Cron schedules, projections and retention put their own keys into the same heap.
 """
 
 from collections.abc import Iterable, Iterator
@@ -39,12 +39,13 @@ It runs on the monotonic clock, so setting the wall clock back does not extend i
 """
 
 SLICE: Final = 1_000
-"""The most due keys that are handled in one loop iteration. Each takes about 10 µs."""
+"""The most keys that are taken from the heap of due times in one loop iteration. Each takes about 10 µs."""
 
 CLEARED_BYTES_MAX: Final = 1 << 20
 """The most payload bytes of tasks that are removed in one replication event.
 
-The operation that removes a message from its set repeats the whole message, so a large batch must be split.
+Messages are stored in ORSets, and the operation that removes a message repeats the whole message, so a large batch must
+be split.
 """
 
 # The number of fields that `durable_calls.stored_call` writes before the `CallDetails`.
@@ -52,7 +53,7 @@ _CALL_FIELDS: Final = 6
 
 
 class ScheduledCalls:
-    """All calls that this node stores.
+    """Reads and writes the durable and delayed calls in this node's replica, and keeps a heap of their due times.
 
     Args:
         run: identifies this lifetime of the node's process, which makes the keys of new calls unique.
@@ -73,12 +74,12 @@ class ScheduledCalls:
         return [*self._replica.keys(MESH_SYSTEM, PREFIX, _TYPE), *self._replica.kept_calls()]
 
     def add(self, at_ms: int, call: PlainValue, *, wall_ms: int, now_ms: int) -> tuple[EntryKey, EventRun | None]:
-        """Stores a call in the system `_mesh`. Returns its key, and the event to acknowledge.
+        """Stores a call in the internal system `_mesh`. Returns its key, and the replication event that wrote it.
 
         Args:
             at_ms: the due time, in Unix milliseconds.
             call: the value that `durable_calls.stored_call` returns.
-            now_ms: the voters' clock.
+            now_ms: the median of the voters' clocks.
 
         Raises:
             InvalidOperation: the call is larger than an entry may be; nothing was stored.
@@ -107,7 +108,7 @@ class ScheduledCalls:
         return at_ms
 
     def schedule_at(self, at_ms: int, key: EntryKey) -> None:
-        """Schedules a key: `due` yields it once the voters' clock reaches `at_ms`."""
+        """Schedules a key: `due` yields it once the median of the voters' clocks reaches `at_ms`."""
         heappush(self._due, (at_ms, key))
 
     def schedule_after(self, key: EntryKey, *, now_ns: int, after_ns: int = RECHECK_NS) -> None:
@@ -162,7 +163,7 @@ class ScheduledCalls:
     def end(
         self, tasks: Iterable[ScheduledCall], *, wall_ms: int
     ) -> list[tuple[EntryKey, EventRun | None, list[ScheduledCall]]]:
-        """Removes tasks in batches by shard. Returns (a key in the shard, the event, the tasks) for each batch.
+        """Removes tasks in batches by shard. Returns (a key in the shard, replication event, tasks) for each batch.
 
         Raises:
             ReplicationError: some of the tasks are still stored.
@@ -197,8 +198,8 @@ def schedule_in(key: EntryKey, value: Any) -> ScheduledCall | None:
         value = decode(value)
     if not isinstance(value, tuple | list):
         return None
-    # The optional details are read separately, because with a starred name in the pattern, mypyc's code would match
-    # only lists and not tuples. Calls from older nodes have no details.
+    # The optional last field (`CallDetails`) is read separately, because with a starred name in the pattern, mypyc's
+    # code would match only lists and not tuples. Calls from older nodes have no details.
     about = decode_details(value[_CALL_FIELDS] if len(value) > _CALL_FIELDS else None)
     match value[:_CALL_FIELDS]:
         case (

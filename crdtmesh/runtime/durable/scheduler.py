@@ -173,20 +173,20 @@ class Scheduler:
             self._arm()
 
     def declared(self, definitions: Iterable[ActorDefinition]) -> None:
-        """Handles the actors of a host that has connected."""
+        """Registers the projections, history retention, cron schedules and timers that a new host's actors declare."""
         for definition in definitions:
             self.projections.sources.declare(definition)
             self._retention.declare(definition)
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
             if definition.timers and definition.is_eager and not (definition.is_stateful or definition.has_instances):
-                # Timers normally start at activation, but an eager stateless actor is not activated at registration.
-                # Its timers are registered here instead.
+                # Timers normally start at activation. An eager actor should start as soon as a host declares it, but a
+                # stateless actor is not activated then, so its timers are registered here instead.
                 self._timed.remember(definition.address, wall_ms=self._kernel.wall_ms)
         self.owners_changed()
 
     def owners_changed(self) -> None:
-        """Handles a change of the nodes that offer actors, which may give this node more work or less."""
+        """Handles a change in which nodes host which actors, which may give this node more work or less."""
         self._timed.owners_changed()
         for actor in self._with_crons:
             self._timed.spawned(actor)
@@ -215,7 +215,7 @@ class Scheduler:
             self._arm()
 
     def changed(self, key: EntryKey) -> None:
-        """Handles a change in the system `_mesh`."""
+        """Handles a changed internal (`_mesh`) entry: a client's call, a task queue's owner, a timer or an instance."""
         if is_client_call(key):
             self._call_changed(key)
             return
@@ -250,7 +250,7 @@ class Scheduler:
         return False
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles the outcome of a commit ticket; tickets of other components are ignored."""
+        """Handles whether a majority has confirmed the removal of completed tasks. Ignores all other tickets."""
         self._completions.answered(ticket, is_confirmed=is_confirmed)
 
     def _call_changed(self, key: EntryKey) -> None:
@@ -261,7 +261,7 @@ class Scheduler:
             self._queue.remove(key)
             self._dispatcher.closed(key)
             return
-        if job_in(key):  # `jobs` tracks its due time
+        if job_in(key):  # the call belongs to a job, whose due time the package `jobs` tracks
             if self.index.has_backlog:
                 self._arm()
             return
@@ -278,7 +278,7 @@ class Scheduler:
     # --- commands
 
     def schedule(self, turn: Turn, now_ns: int) -> None:
-        """Stores a delayed call and acknowledges it. The call replaces the waiting calls that have its id."""
+        """Stores a delayed call and acknowledges it. It replaces waiting calls with the same caller-assigned id."""
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
@@ -308,7 +308,7 @@ class Scheduler:
     # --- verbs
 
     def tick(self, *, now_ns: int) -> None:
-        """Starts what is due."""
+        """Starts the timers, cron schedules, calls, messages, projections and retention checks that are due."""
         if self._router.is_draining:
             return
         self._take_over()
@@ -324,12 +324,12 @@ class Scheduler:
         self._update_due_ms()
 
     def settle(self) -> None:
-        """Writes or batches the completions of the tasks that ended in this loop iteration."""
+        """Ends a loop iteration: removes completed calls and messages in batches, and starts further tasks."""
         if self._dispatcher.settle():
             self._arm()
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` must run next; may be early."""
+        """Returns when to call `tick` next, or None. The time may be earlier than necessary."""
         if self._router.is_draining:
             return None
         if self._timed.has_candidates or self.index.has_backlog:
@@ -365,7 +365,7 @@ class Scheduler:
             self._queue.add(call)
 
     def _cancel(self, request: ScheduledCall) -> None:
-        """Executes a turn's cancellation.
+        """Executes a stored request, made by an actor's turn, to cancel durable calls.
 
         The node that wrote the cancellation executes it at once, because only that node is sure to have the calls that
         it names. Other nodes execute it after a pause, in case the writer has stopped.
@@ -409,7 +409,7 @@ class Scheduler:
         return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     def _take_over(self) -> None:
-        """Starts the timers and declares the schedules of actors that this node has come to own."""
+        """Starts the timers and creates the cron schedules of the actors that this node has become the owner of."""
         for actor in self._timed.take_candidates():
             definition = self._hosts.definition(actor)
             if definition is None or not self._router.owns(actor):
@@ -429,7 +429,8 @@ class Scheduler:
             self._timers.stop(actor)
             self._timer_calls.pop((actor, action), None)
             if definition is not None and definition.state is StateKind.MERGED:
-                # A CRDT actor would run this call locally. Skip it, because the new owner runs the timer already.
+                # This node no longer owns the actor, but a call to an actor with CRDT state would still run here. Skip
+                # the call, because the new owner runs the timer already.
                 return
             # This node no longer owns the actor. One last call activates it at its new owner, which starts the timers
             # there.

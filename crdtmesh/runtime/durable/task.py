@@ -14,10 +14,10 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.durable_calls import ASKED_NOTE, NO_DELAY_MARK, NOTHING, CallDetails, CallKind, stored_call
 
 PREFIX: Final = "schedule\x1f"
-"""The key prefix of the calls that are stored in the system `_mesh`."""
+"""The key prefix of the durable calls that belong to no actor's state, and are stored in the system `_mesh`."""
 
 TIME_MS_MAX: Final = (1 << 63) - 1
-"""The latest time that fits the 16 hexadecimal digits in a key."""
+"""The latest due time in a task's key, which holds it as 16 hexadecimal digits: the largest signed 64-bit integer."""
 
 
 class ScheduledCall(NamedTuple):
@@ -25,8 +25,8 @@ class ScheduledCall(NamedTuple):
 
     Attributes:
         key: identifies the task, and contains its due time.
-        removal: the change that removes a message from its block. None for other tasks, which each have their own
-            entry.
+        removal: for a message, the change that removes it from the entry that it shares with other messages. None for
+            other tasks, which each have their own entry.
     """
 
     key: EntryKey
@@ -51,7 +51,7 @@ class ScheduledCall(NamedTuple):
 
     @property
     def asked_ms(self) -> int:
-        """The time that lists show for the task: its due time or, for a job, the time when it was submitted."""
+        """The due time that operators see, in Unix milliseconds. For a job without a delay, when it was submitted."""
         asked_ms = self.about.notes.get(ASKED_NOTE)
         return asked_ms if isinstance(asked_ms, int) else self.at_ms
 
@@ -70,9 +70,9 @@ class TaskList(NamedTuple):
     """Identifies the due calls, or the due messages, of one target actor. The dispatcher takes them oldest first.
 
     Attributes:
-        kind: selects the source.
+        kind: whether the tasks are calls or messages.
         actor: the target of all of its tasks.
-        action: their action, if the source separates actions.
+        action: the subscribing action, for messages; empty for calls.
     """
 
     kind: CallKind
@@ -84,13 +84,13 @@ class Source(Protocol):
     """Supplies the dispatcher with the due tasks of one kind: calls or messages."""
 
     def take_woken(self) -> Iterable[TaskList]:
-        """Returns the task lists that have gained due tasks, or lost their last task, since the previous call."""
+        """Returns the per-actor task lists that have gained due tasks, or lost their last, since the previous call."""
 
     def next_ns(self) -> int | None:
         """Returns the time at which to call `take_woken` next; it may be early."""
 
     def has_tasks(self, task_list: TaskList) -> bool:
-        """Whether the task list has due tasks. It may count tasks that were taken."""
+        """Whether the list has due tasks. It may count tasks that `take` has already returned."""
 
     def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
         """Returns up to `most` due tasks. A task is not returned again unless it is passed to `put_back`.
@@ -100,13 +100,13 @@ class Source(Protocol):
         """
 
     def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
-        """Records that an attempt begins. Returns metadata for this attempt only, which may choose its host."""
+        """Records that an attempt of a task begins. Returns extra metadata, which may route it to a particular host."""
 
     def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
         """Records that an attempt has ended, or was taken back from a mailbox before it ran."""
 
     def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
-        """Makes a task that was taken available again, unless it has been removed."""
+        """Makes a task that `take` has returned available again, unless it has been removed."""
 
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether the task is still stored at this node, that is, it was not completed, cancelled or dead-lettered."""

@@ -2,7 +2,7 @@
 
 Each actor with timers has one entry in the system `_mesh`, written when the actor is spawned or first activated. The
 actor's owner runs its timers. If another node becomes the owner, because a node died or a host connected, the new owner
-starts the timers. Each node checks the registered actors in slices, because there may be 100,000 instances.
+starts the timers. Each node checks the registered actors in small batches, because there may be 100,000 instances.
 """
 
 from collections import deque
@@ -23,7 +23,7 @@ _PREFIX: Final = f"timed{_SEPARATOR}"
 _TYPE: Final = "EWFlag"
 
 # The most actors whose owner is checked in one loop iteration. A check costs one hash of about 1 µs for each node that
-# offers the actor.
+# hosts the actor.
 SLICE: Final = 1_000
 
 
@@ -58,7 +58,7 @@ class TimerRegistry:
             return
 
     def changed(self, key: EntryKey) -> ActorAddress | None:
-        """Handles a change in the system `_mesh`. Returns the actor whose timers must end, if any."""
+        """Handles a changed internal (`_mesh`) entry. If it unregisters an actor's timers, returns that actor."""
         actor = _actor(key)
         if actor is None:
             return None
@@ -72,22 +72,22 @@ class TimerRegistry:
         return None
 
     def spawned(self, actor: ActorAddress) -> None:
-        """Queues an actor for a check, so that its owner starts its timers and schedules, if it has any."""
+        """Queues an actor for `take_candidates`, so that this node starts its timers and schedules if it owns it."""
         self._candidates.append(actor)
 
     def owners_changed(self) -> None:
-        """Queues all registered actors for a check, because some node now hosts different actors."""
+        """Queues all actors with timers for `take_candidates`, because their owners may have changed."""
         self._candidates = deque(self._known)
 
     def take_candidates(self) -> Iterator[ActorAddress]:
-        """Yields the next slice of actors whose timers this node may have to start."""
+        """Yields up to `SLICE` actors whose timers this node may have to start."""
         candidates = self._candidates
         for _ in range(min(SLICE, len(candidates))):
             yield candidates.popleft()
 
     @property
     def has_candidates(self) -> bool:
-        """Whether any actors are waiting to be checked."""
+        """Whether any actors wait for a check of whether this node must start their timers."""
         return bool(self._candidates)
 
 

@@ -24,12 +24,12 @@ from crdtmesh.runtime.registry.kernel import Kernel
 MS_NS: Final = 1_000_000
 
 STORED_MS_MIN: Final = 5_000
-"""The shortest period whose start time is stored. Restarts are too far apart to starve a faster timer."""
+"""The shortest period for which a timer's start time is stored. A faster timer fires between restarts anyway."""
 
 LONG_MS_MIN: Final = 600_000
 """The shortest period of a *long* timer.
 
-A template may have 100,000 instances, so instances store each occurrence only for long timers.
+A template may have 100,000 instances, so an instance stores the time of each run only if its timer is long.
 """
 
 _LEASE_RECHECK_MS: Final = 500
@@ -52,7 +52,8 @@ class Timers:
     def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
         self._kernel = kernel
         self._owns = owns
-        # The armed timers of each actor, and an epoch. Heap items from another epoch are outdated.
+        # Each actor's running timers as (action, period), and an epoch that grows when they are redeclared. Items of
+        # the heap `_due` from another epoch are outdated.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
         self._due: list[tuple[int, int, int, ActorAddress]] = []
 
@@ -72,7 +73,8 @@ class Timers:
         epoch = armed[1] + 1 if armed else 0
         self._armed[address] = timers, epoch
         now_ms = self._kernel.agreed_ms
-        # A start time in the future came from a fast clock. If it were kept, each restart would begin a full period.
+        # A stored start time in the future came from a fast clock. If it were kept, the timer would wait a full period
+        # again after each restart of the node.
         starts = {action: at_ms for action, at_ms in self._starts(address).items() if at_ms <= now_ms + DRIFT_MS_MAX}
         stored = [action for action, period_ms in timers if period_ms >= STORED_MS_MIN]
         if not self._owns(address):
@@ -121,9 +123,10 @@ class Timers:
         return self._due[0][0] if self._due else None
 
     def _remaining_ms(self, actor: ActorAddress, action: str, period_ms: int) -> int:
-        """Returns how many milliseconds a long timer still has to wait; 0 if it runs now.
+        """Returns how many more milliseconds a timer with a period of `LONG_MS_MIN` or more must wait; 0 to run now.
 
-        A node that has just started must catch up first, because another node may have run the timer meanwhile.
+        A node that has just started must first fetch its peers' writes, because another node may have run the timer
+        meanwhile.
         """
         if not self._kernel.lease.may_run_own_work:
             return _LEASE_RECHECK_MS

@@ -1,4 +1,4 @@
-"""Confirms that a majority has lost its links to a node, which a takeover requires.
+"""Confirms that a majority of the voters has no link to a node, before this node takes over that node's work.
 
 A node's own view is not enough. After a network partition, a node may consider a healthy owner dead for many seconds.
 In a partial partition it may do so until the partition heals. The node therefore asks the linked voters whether they
@@ -40,7 +40,7 @@ class Witnesses:
         self._workflows = workflows
         self._routes = routes
         self._asked_ns: dict[str, int] = {}
-        # By missing node and voter: until when the voter's report counts.
+        # By missing node and voter: until when the voter's report that it has no link to that node is valid.
         self._reports: dict[str, dict[str, int]] = {}
         self.listeners: list[Callable[[], None]] = []
 
@@ -64,7 +64,7 @@ class Witnesses:
             reports = self._reports.setdefault(node, {})
             if payload == LINKED:
                 reports.pop(voter, None)
-            elif payload:  # an older node sends its list of calls instead, which counts as "no link"
+            elif payload:  # an older node ignores the question and lists its calls, which counts as "no link"
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
                 for listener in self.listeners if is_news else ():

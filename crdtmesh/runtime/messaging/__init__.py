@@ -1,7 +1,7 @@
-"""Spawn's workflows (side effects, broadcasts, pipes and forwards), and publish/subscribe over topics.
+"""Workflows (a turn's side effects, broadcast, and pipe or forward, as in Spawn), and publish/subscribe.
 
-A workflow starts only after its turn has committed. A plain message is delivered at most once. A durable message is
-stored for each consumer group and delivered at least once, as in NATS JetStream.
+A workflow starts only after its turn has committed. A plain (non-durable) message is delivered at most once. A durable
+message is stored for each consumer group and delivered at least once, as in NATS JetStream.
 
 Read `workflow_runner` first. `channels` has the subscriptions of actors, and `subscribers` those of clients.
 `publishing` makes sure that a durable message reaches all earlier subscriptions, `message_blocks` is the stored format

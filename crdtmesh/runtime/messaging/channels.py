@@ -39,7 +39,7 @@ _CACHED_TOPICS_MAX: Final = 4_096
 
 
 class Channels:
-    """The subscriptions that this node knows.
+    """The actors' subscriptions to topics, as far as this node knows them.
 
     Attributes:
         durable: the subscriptions of named actors to durable messages.
@@ -66,7 +66,7 @@ class Channels:
     # --- lookups
 
     def subscribers(self, system: str, topic: str) -> Iterator[tuple[ActorAddress, str]]:
-        """Yields the actors that receive a plain message, each with its action. Complexity: O(subscribers)."""
+        """Yields the actors that get a non-durable message, each with its action. Complexity: O(subscribers)."""
         yield from self._offers_of(Topic(system, topic)).items()
         for actor, action in self._of_instances.of_topic(Topic(system, topic)):
             yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
@@ -87,8 +87,8 @@ class Channels:
     def _groups_of(self, topic: Topic) -> list[Group]:
         stored = [*self.durable.of_topic(topic), *self._of_instances.of_topic(topic)]
         actors = {group.actor for group in stored}
-        # A node's announcement of an actor may arrive before the actor's stored subscription, so include announced
-        # subscribers too.
+        # Nodes announce the actors that they host, with their topics. That announcement may arrive before the actor's
+        # stored subscription, so include the announced subscribers too.
         stored += [Group(actor, action) for actor, action in self._offers_of(topic).items() if actor not in actors]
         found: dict[Group, Group] = {}
         for actor, action in stored:
@@ -123,18 +123,18 @@ class Channels:
         return candidates.pop() if len(candidates) == 1 else action
 
     def topics_of(self, group: Group) -> list[str]:
-        """Returns the topics whose durable messages run a group's action."""
+        """Returns the topics from which a consumer group (an actor and its action) gets durable messages."""
         channels = (*self.durable.of_actor(group.actor), *self._of_instances.of_actor(group.actor))
         return sorted({topic for topic, action in channels if (action or DEFAULT_ACTION) == group.action})
 
     # --- changes
 
     def names_changed(self) -> None:
-        """Drops the caches, because the actors that local hosts or other nodes offer have changed."""
+        """Drops the cached subscribers of all topics, because the actors hosted here or on other nodes have changed."""
         self._offered, self._groups = None, {}
 
     def changed(self, key: EntryKey, touched: Touched) -> bool:
-        """Updates the subscriptions after an entry of `_mesh` has changed.
+        """Updates the subscriptions after an internal (`_mesh`) entry has changed.
 
         Returns True if the records of renamed actions have changed, so that backlogs may belong to other actions now.
         """
@@ -153,7 +153,7 @@ class Channels:
         return version != self._former.version
 
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
-        """Subscribes an instance of a template when it is activated."""
+        """Subscribes an instance of a template to its declared topics, when the instance is activated."""
         if definition.channels and definition.address.parent:
             with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
                 for topic in dict.fromkeys(channel.topic for channel in definition.channels):
@@ -184,7 +184,8 @@ class Channels:
     def _settle(self, definition: ActorDefinition, *, is_new: bool) -> bool:
         """Updates an actor's stored subscriptions to match its definition.
 
-        Returns False if a subscription that the definition lacks has to stay, because another node still offers it.
+        Returns False if a subscription that the definition lacks has to stay, because a host on another node still
+        declares it.
         """
         actor, is_settled = definition.address, True
         offer = self._remote_offers.offer(actor)

@@ -36,10 +36,10 @@ Otherwise slow hosts could take the whole limit and starve the others.
 """
 
 WINDOW_MEAN: Final = 32
-"""A group's shared limit on unacknowledged messages is this number for each consuming host, or `WINDOW_MAX` if more.
+"""The unacknowledged messages that a consumer group may have per host, on average. The total is `WINDOW_MAX` or more.
 
-It is below `WINDOW_MAX` so that a host on another node can hold more than the average. Such a host needs more messages
-in flight for the same throughput, because its round trip is longer.
+The average is below `WINDOW_MAX` so that a host on another node can hold more than the average. Such a host needs more
+messages in flight for the same throughput, because its round trip is longer.
 """
 
 GROUP_WINDOW_MAX: Final = 256
@@ -64,7 +64,7 @@ class Consumer(NamedTuple):
 
 
 def shared_actions(definition: ActorDefinition) -> list[str]:
-    """Returns the subscribing actions whose messages are shared among all hosts of the actor."""
+    """Returns the subscribing actions whose messages are load-balanced over all hosts of the actor."""
     is_named = definition.kind is not Kind.TASK and not definition.has_instances and not definition.address.parent
     if definition.state is not StateKind.NONE or not is_named:
         return []
@@ -107,7 +107,7 @@ class Balancer:
     def __init__(self) -> None:
         self._position = 0
         self._held: dict[Consumer, int] = {}
-        # By consumer: from when it counts as stalled, and until when it is avoided after a failure.
+        # By consuming host: when it counts as stalled unless it responds, and until when it is avoided after a failure.
         self._stalled_ns: dict[Consumer, int] = {}
         self._avoided_ns: dict[Consumer, int] = {}
         # `offer` sets these fields for `assign`: the consumers that may get messages, the in-flight limit of each, and
@@ -147,7 +147,7 @@ class Balancer:
         return consumer
 
     def ended(self, consumer: Consumer, *, has_answered: bool, now_ns: int) -> None:
-        """Records the end of an attempt. `has_answered` is True if it succeeded or its handler raised an error."""
+        """Records that a delivery to a host has ended. `has_answered` is True if its handler returned or raised."""
         self._held[consumer] -= 1
         if not has_answered:
             self._avoided_ns[consumer] = now_ns + STALLED_NS

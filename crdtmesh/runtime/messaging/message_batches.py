@@ -1,7 +1,8 @@
 """Group commit for the durable messages of clients: one replication event for each topic and loop iteration.
 
-The event adds several elements to the topic's blocks (`message_blocks`), as the relay of outbox calls does, so nodes of
-every version that has durable messages can apply it. A publisher gets its reply when the event is on disk.
+The event adds several messages to the entries that store them (`message_blocks`). Actors' messages are written the same
+way, so nodes of every version that has durable messages can apply it. A publisher gets its reply when the event is on
+disk.
 """
 
 from typing import Final
@@ -30,11 +31,11 @@ This many fit into one replication event, even if each copy goes into a differen
 
 
 class MessageBatches:
-    """The messages that were accepted in this loop iteration and are not written yet.
+    """Collects the durable messages that clients publish in one loop iteration, to write them together.
 
-    At most `COPIES_MAX` copies and `BYTES_MAX` bytes are collected. They do not count toward a backlog's limits until
-    they are written, so a backlog can exceed its limits by that much. A message above these sizes is written alone, so
-    that its rejection affects no other message.
+    At most `COPIES_MAX` copies (one for each consumer group) and `BYTES_MAX` bytes are collected. They do not count
+    toward a backlog's limits until they are written, so a backlog can exceed its limits by that much. A message above
+    these sizes is written alone, so that its rejection affects no other message.
     """
 
     def __init__(self, kernel: Kernel, channels: Channels, replies: Replies) -> None:
@@ -45,7 +46,7 @@ class MessageBatches:
         self._copies = self._size_bytes = 0
 
     def add(self, turn: Turn, broadcast: Broadcast) -> None:
-        """Takes a publish request whose `outbox_calls` are the copies of its message."""
+        """Adds a client's publish request to the batch. `turn.outbox_calls` has a copy for each consumer group."""
         copies = len(turn.outbox_calls)
         size_bytes = copies * (len(broadcast.type_url) + len(broadcast.payload))
         if self._copies + copies > COPIES_MAX or self._size_bytes + size_bytes > BYTES_MAX:
@@ -59,7 +60,7 @@ class MessageBatches:
             self.flush()
 
     def flush(self) -> None:
-        """Writes all waiting messages, and holds their replies until the commit."""
+        """Writes all waiting messages, and replies to their publishers once the messages are on disk."""
         if not self._by_topic:
             return
         by_topic, self._by_topic = self._by_topic, {}
@@ -77,8 +78,8 @@ class MessageBatches:
 
     def _write(self, system: str, topic: str, turns: list[Turn]) -> None:
         parts = companion_parts(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
-        # Leave out the copies for subscriptions that have ended since the message was accepted. Their backlog was
-        # dropped, and nobody would consume a new one.
+        # Leave out the message copies for subscriptions that have ended since the message was accepted. Their backlog
+        # was dropped, and nobody would consume a new backlog.
         subscribers = {group.actor for group in self._channels.groups(system, topic)}
         parts = [part for part in parts if (group := group_of(part[0])) is not None and group.actor in subscribers]
         if parts:

@@ -41,12 +41,12 @@ BYTES_MAX: Final = 64 << 10
 _NUMBER_BITS: Final = 12
 _SEPARATOR: Final = "\x1f"
 
-# Matches the start of an encoded message: a list that begins with a 64-bit position and a 20-byte id. Matching this
-# is much faster than building a decoder.
+# Matches the start of an encoded message: a list that begins with a 64-bit sort position and a 20-byte id. Matching
+# this is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
-# The most partly filled blocks that this node keeps appending messages to, at about 500 bytes of bookkeeping each. If
-# one is forgotten, its group's next message simply starts a new block.
+# The most partly filled blocks (entries that store messages) that this node keeps appending to, at about 500 bytes of
+# bookkeeping each. If one is forgotten, its group's next message simply starts a new block.
 _OPEN_MAX: Final = 4_096
 
 
@@ -58,12 +58,12 @@ class Group(NamedTuple):
 
 
 class Message(NamedTuple):
-    """A message that waits for a group.
+    """A durable message that waits for a consumer group.
 
     Attributes:
-        place: its position: the time, and a counter within the millisecond.
+        place: its position in the delivery order: the publish time, and a counter within the millisecond.
         name: its operation id, in bytes.
-        type_url, payload: the parts of an Any.
+        type_url, payload: the content, as the two fields of a protobuf `Any`.
         publisher: the actor that sent it; None for a client.
         answers: the reply action: the publisher's action that receives the subscriber's result. Empty for none.
     """
@@ -77,17 +77,17 @@ class Message(NamedTuple):
 
     @property
     def metadata(self) -> dict[str, str]:
-        """The metadata that the message's call carries."""
+        """The metadata of the call that delivers the message: its operation id, by which a subscriber deduplicates."""
         return {OPERATION_METADATA: self.name.hex()}
 
     def to_plain(self) -> PlainValue:
-        """Returns the element that is stored in a block."""
+        """Returns the message as it is stored, an element of an ORSet."""
         publisher = None if self.publisher is None else list(self.publisher)
         return [self.place, self.name, self.type_url, self.payload, publisher, self.answers]
 
 
 def message_in(element: bytes) -> Message | None:
-    """Decodes an element of a block. Returns None if it is not a message."""
+    """Decodes a stored message. Returns None if the bytes are not a message."""
     match decode(element):
         case (int(place), bytes(name), str(type_url), bytes(payload), publisher, str(answers)):
             return Message(place, name, type_url, payload, _address(publisher), answers)
@@ -102,7 +102,7 @@ def _address(value: Any) -> ActorAddress | None:
 
 
 def head_of(element: bytes) -> tuple[int, bytes]:
-    """Returns the position and the operation id of a message, from its first bytes."""
+    """Returns an encoded message's position in the delivery order and its operation id, from its first bytes."""
     if (head := _HEAD.match(element)) is not None:
         return int.from_bytes(head[1], "big"), head[2]
     match first_items_of(element, 2):
@@ -117,7 +117,7 @@ def time_ms(place: int) -> int:
 
 
 def group_of(block: EntryKey) -> Group | None:
-    """Returns the group whose messages a block holds, or None if the entry is not a block."""
+    """Returns the consumer group whose messages an entry stores, or None if the entry stores no messages."""
     parts = block.key.partition(CALLS_MARK)[2].split(_SEPARATOR)
     if len(parts) != 4:
         return None
@@ -126,7 +126,7 @@ def group_of(block: EntryKey) -> Group | None:
 
 
 def began_at(block: EntryKey) -> int:
-    """Returns the position of the message that started a block, read from its key. No message in it is earlier."""
+    """Returns the lowest `Message.place` that an entry of messages (a block) can contain, read from its key."""
     text = block.key.partition(CALLS_MARK)[2].partition(_SEPARATOR)[0]
     try:
         return int(text[:16], 16) << _NUMBER_BITS | int(text[16:], 16)
@@ -135,18 +135,18 @@ def began_at(block: EntryKey) -> int:
 
 
 def message_key(block: EntryKey, name: bytes) -> EntryKey:
-    """Returns the key that identifies one message as a task."""
+    """Returns a key for one message: the key of the entry that stores it (`block`), plus its operation id."""
     return block._replace(key=f"{block.key}{_SEPARATOR}{name.hex()}")
 
 
 def block_of(message: EntryKey) -> tuple[EntryKey, bytes]:
-    """Returns the block and the operation id of a message; the inverse of `message_key`."""
+    """Returns the entry that stores a message, and the message's operation id; the inverse of `message_key`."""
     block, _, name = message.key.rpartition(_SEPARATOR)
     return message._replace(key=block), bytes.fromhex(name)
 
 
 class Blocks:
-    """Gives each message that this node publishes a position, which orders it, and a block in which it is stored.
+    """Gives each message that this node publishes a position, which orders it, and an entry (*block*) to store it.
 
     Args:
         shard_of: returns the number of the shard that a key belongs to.
@@ -156,7 +156,8 @@ class Blocks:
         self._shard_of = shard_of
         self._anchors: dict[int, str] = {}
         self._place = 0
-        # By shard and group: the open block, and the number and size of the messages that were put into it.
+        # By shard and consumer group: the entry that is being filled, and the number and size of the messages that were
+        # put into it.
         self._open: dict[tuple[int, Group], tuple[EntryKey, int, int]] = {}
 
     def saw(self, place: int, *, wall_ms: int | None) -> None:
@@ -169,12 +170,12 @@ class Blocks:
             self._place = place
 
     def next_place(self, *, wall_ms: int) -> int:
-        """Returns the position of the next message."""
+        """Returns the next message's position in the delivery order: the time and a counter, always increasing."""
         self._place = max(self._place + 1, wall_ms << _NUMBER_BITS)
         return self._place
 
     def block(self, group: Group, message: Message, shard: int) -> EntryKey:
-        """Returns the block for a message that is written in this shard."""
+        """Returns the entry in this shard for a consumer group's next message; a new entry if the last is full."""
         size = len(message.payload) + len(message.type_url)
         block, messages, size_bytes = self._open.pop((shard, group), (None, 0, 0))
         if block is None or messages >= MESSAGES_MAX or (messages and size_bytes + size > BYTES_MAX):

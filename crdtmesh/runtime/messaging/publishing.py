@@ -42,7 +42,7 @@ from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 
 LINKS_NS: Final = 5_000_000_000
-"""How long a node that has just started waits for links to a majority before it publishes without one."""
+"""How long a node that has just started waits for links to a majority before it publishes durable messages anyway."""
 
 LINKS_NS_MAX: Final = 15_000_000_000
 """How long a node that has just started may hold durable messages back, if gossip shows that a majority is alive.
@@ -66,7 +66,7 @@ Failure: TypeAlias = tuple[int, str, int]
 
 
 class Publishing:
-    """Durable publishing and named subscriptions at one node."""
+    """Handles publishing and subscribing at one node, and delays durable messages until it knows the subscriptions."""
 
     def __init__(  # noqa: PLR0913 - the parts, by name
         self,
@@ -93,10 +93,10 @@ class Publishing:
         self._batches = MessageBatches(kernel, channels, replies)
         self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # reset to 0 once a majority is linked
         self._links_until_ns = kernel.now_ns + LINKS_NS
-        # The peers that were linked when the latest catch-up round began.
+        # The peers that were linked when this node last began to fetch its peers' writes, in catch-up round `_round`.
         self._met: frozenset[str] = frozenset()
         self._round = 0
-        # When this node noticed that its lease is missing; None while it has the lease.
+        # When this node noticed that it has no recent contact with a majority (no lease); None while it has.
         self._doubted_ns: int | None = None
         # Waiting requests of clients and peers, each with a function that retries it and returns True when it is done.
         self._waiting: list[tuple[Turn, Callable[[], bool]]] = []
@@ -121,7 +121,7 @@ class Publishing:
         if now_ns < self._starting_until_ns and not has_links and self._is_majority(self._remote_offers.live):
             self._links_until_ns = max(self._links_until_ns, now_ns + _CATCH_UP_NS)
         if now_ns < max(self._links_until_ns, self._kernel.replica.lease.until_ns):
-            return False  # it has just started, or a majority has answered and it is catching up
+            return False  # this node has just started, or is still fetching a majority's writes
         return not has_links or self._doubted_ns + FRESH_NS <= now_ns
 
     def _is_majority(self, peers: Collection[str]) -> bool:
@@ -142,7 +142,7 @@ class Publishing:
         return self._remote_offers.live <= linked and self._kernel.lease.has_caught_up_with(self._round, linked)
 
     def peer_up(self) -> None:
-        """Ends the longer wait at startup (`LINKS_NS_MAX`) if a new link completes a majority."""
+        """Stops extending the startup delay of durable messages (`LINKS_NS_MAX`), once a majority is linked."""
         if self._starting_until_ns and self._is_majority(self._routes.reachable):
             self._starting_until_ns = 0
 
@@ -155,7 +155,7 @@ class Publishing:
     # --- clients
 
     def send(self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "") -> None:
-        """Publishes a client's message. Replies once a plain message is sent, or a durable message is on disk."""
+        """Publishes a client's message. Replies once it is sent or, if it is durable, once it is on disk."""
         if (turn := self._admit(caller, call_id, system)) is not None:
             turn.operation_id = operation_id
             self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)
@@ -191,7 +191,7 @@ class Publishing:
             self._run(turn, partial(step, turn))
 
     def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
-        """Stores a named subscription, and replies once the linked nodes have it (`STATE_CHANGED` if it is new)."""
+        """Stores a durable subscription, and replies once the linked nodes have it (`STATE_CHANGED` if it is new)."""
         if (turn := self._admit(caller, call_id, actor.system)) is not None:
             self._run(turn, partial(self._subscribe, turn, actor, topic))
 
@@ -222,7 +222,7 @@ class Publishing:
         return True
 
     def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """Replies to a peer when the subscription that it has stored is on this node's disk."""
+        """Handles a peer's request to confirm a new subscription: replies once the subscription is on this disk."""
 
         def step() -> bool:
             if is_known := Channel(turn.call[3], DEFAULT_ACTION) in self._channels.durable.of_actor(actor):
@@ -249,7 +249,7 @@ class Publishing:
     # --- actors
 
     def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
-        """Applies a host's results. A result that publishes a durable message is held back until `is_ready`."""
+        """Applies the results of a host's turns, but delays those that publish a durable message until `is_ready`."""
         if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
             answers = [each for each in answers if not self._holds(host, each, has_to_wait=self.has_to_wait(each[3]))]
             failures = [each for each in failures if not self._holds(host, each, has_to_wait=False)]
@@ -285,7 +285,7 @@ class Publishing:
     # --- time
 
     def tick(self, *, now_ns: int) -> None:
-        """Retries the waiting requests, and applies the held results once this node is ready."""
+        """Retries the waiting publish and subscribe requests. Once `is_ready`, applies the delayed turn results."""
         waiting, self._waiting = self._waiting, []
         self._waiting += [(turn, step) for turn, step in waiting if turn.phase is TurnPhase.QUEUED and not step()]
         if self._held and self.is_ready:
@@ -298,5 +298,5 @@ class Publishing:
                         self._apply(activation.host, (), [answer])
 
     def next_ns(self) -> int | None:
-        """Returns when to call `tick` to retry the waiting requests and held results; None if there are none."""
+        """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""
         return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None

@@ -1,4 +1,4 @@
-"""Stored subscriptions: one add-wins set for each topic in the system `_mesh`, with an index by topic and by actor.
+"""Stored subscriptions: one add-wins set for each topic, in the internal system `_mesh`, indexed by topic and actor.
 
 key      PREFIX system topic
 ORSet    [parent, name, action], ...
@@ -22,7 +22,7 @@ _SEPARATOR: Final = "\x1f"
 
 
 class SubscriptionSets:
-    """The subscription sets that share one key prefix. Looking up and changing a subscription take O(1).
+    """One kind of subscriptions, stored as an ORSet for each topic. Looking up and changing a subscription take O(1).
 
     Args:
         name: the key prefix. The separator after it is not printable, so no other key starts the same way.
@@ -53,7 +53,7 @@ class SubscriptionSets:
         return self._by_actor.get(actor, {}).keys()
 
     def changed(self, key: EntryKey, touched: Touched) -> list[tuple[ActorAddress, Channel]]:
-        """Updates the index after an entry of `_mesh` has changed. Returns the subscriptions that began or ended."""
+        """Updates the index if a changed entry is one of these sets. Returns the subscriptions that began or ended."""
         if key.type_name != _TYPE or not key.key.startswith(self._prefix):
             return []
         system, _, name = key.key.removeprefix(self._prefix).partition(_SEPARATOR)

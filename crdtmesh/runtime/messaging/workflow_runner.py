@@ -1,11 +1,12 @@
-"""Runs a turn's workflow in Spawn's order: side effects, a broadcast, then a pipe or a forward.
+"""Runs a turn's workflow (the effects that it requested) in Spawn's order: calls, a broadcast, a pipe or forward.
 
 A workflow starts when the turn's reply could be sent, that is, once everything that the turn could have read is
-committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A route (pipe or
-forward) is a call whose reply replaces the first actor's reply. The first actor's turn has taken effect however the
-route ends, so a failed route has the outcome `unknown`.
+committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A *route* calls another
+actor with the turn's result (a pipe) or with its argument (a forward), and that actor's reply replaces the first
+actor's reply. The first actor's turn has taken effect however the route ends, so a failed route has the outcome
+`unknown`.
 
-All other calls that the node makes itself, such as those of timers and schedules, also go through this module.
+Other calls that the node makes itself, such as those of timers and schedules, also go through this module.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,7 +33,7 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.workflow import Broadcast, Route, RouteKind
 
 HOPS_MAX: Final = 32
-"""The longest chain of pipes and forwards. Without a limit, a cycle would run until the caller's deadline."""
+"""The longest chain of actors that pass a call on (by pipe or forward). A cycle would otherwise run until timeout."""
 
 MS_NS: Final = 1_000_000
 
@@ -43,7 +44,7 @@ Done = Callable[[CallFailure | str], None]
 
 
 class WorkflowRunner:
-    """Runs workflows, and makes the calls that originate in the node itself."""
+    """Runs the calls and broadcasts that finished turns have requested (workflows), and makes the node's own calls."""
 
     def __init__(
         self,
@@ -70,13 +71,13 @@ class WorkflowRunner:
         self._done: dict[int, Done] = {}
         self._confirming: set[EntryKey] = set()
         self._reads: dict[int, Callable[[bytes], None]] = {}
-        # The turns that wait for the reply to their pipe or forward. The key is that call's id: the negated turn
-        # number.
+        # The turns that have passed their call on to another actor (by pipe or forward), and wait for its reply. The
+        # key is that call's id: the negated turn number.
         self._routed: dict[int, Turn] = {}
         self._one_way: dict[int, tuple[ActorAddress, str]] = {}
 
     def run(self, *, now_ns: int) -> None:
-        """Runs the workflows of finished turns and handles replies to the node's calls, until neither is left."""
+        """Makes the calls and broadcasts that finished turns requested, and handles replies, until none is left."""
         while self._replies.awaiting_workflow or self._caller.out is not None:
             turns, self._replies.awaiting_workflow = self._replies.awaiting_workflow, []
             for turn in turns:
@@ -110,7 +111,10 @@ class WorkflowRunner:
         self._reads[number] = read
 
     def change(self, update: Update, outbox_calls: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
-        """Makes an update from the node itself. A linearizable register stores the given outbox calls with it."""
+        """Updates an entry on the node's own behalf.
+
+        If the entry is a linearizable register, `outbox_calls` are stored atomically with the update.
+        """
         self._last = number = self._last + 1
         self._done[number] = done
         self._router.take_update(self._caller, number, update, outbox_calls=outbox_calls, now_ns=now_ns)
@@ -208,9 +212,9 @@ class WorkflowRunner:
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # Durable calls are normally written with the turn's state. They are still in the workflow only if an older
-            # node does not support that. They were then stored just above, and the reply must wait until they are on
-            # disk.
+            # Durable calls are normally written with the turn's state. If an older node does not support that, delayed
+            # calls remain in `workflow.effects` instead. The loop above has then stored them, and the reply must wait
+            # until they are on disk.
             is_durable = any(effect.scheduled_ms for effect in workflow.effects)
             (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
         else:
@@ -219,8 +223,8 @@ class WorkflowRunner:
     def publish(self, broadcast: Broadcast, source: ActorAddress, *, now_ns: int) -> None:
         """Sends a message to the subscribers of its topic. Complexity: O(subscribers).
 
-        A durable message has already been stored for the subscribing actors and named subscriptions, so here it goes
-        only to the clients that listen without a named subscription.
+        A durable message has already been stored for its consumer groups, so here it goes only to the clients that
+        listen without a durable subscription.
         """
         publisher = source if source.name else None
         extra = CallExtra({}, publisher)
@@ -265,7 +269,7 @@ class WorkflowRunner:
         self._router.take(self._caller, (call,), now_ns=now_ns)
 
     def unroute(self, turn: Turn, now_ns: int) -> None:
-        """Cancels the pipe or forward that a turn has in flight, because the original caller no longer waits."""
+        """Cancels the call that a turn has passed on to another actor, because the original caller no longer waits."""
         if self._routed.pop(-turn.number, None) is not None:
             self._replies.reply(turn, "", b"")
             self._router.cancel(self._caller, (-turn.number,))

@@ -36,8 +36,8 @@ It is long enough for a competing node to finish its own round.
 CANCEL_NS: Final = 15_000_000_000
 """How long a node keeps trying to cancel a job.
 
-This is longer than the lease's grace period. If one of exactly two voters is unreachable, the other can therefore wait
-out that period and then cancel the job alone.
+This is longer than the grace period, during which a node that has lost its majority waits. If one of exactly two voters
+is unreachable, the other can therefore wait out that period and then cancel the job alone.
 """
 
 ROUNDS_MAX: Final = 128
@@ -61,10 +61,10 @@ class _Cancellation(NamedTuple):
 
 
 class JobAgreement:
-    """The agreement rounds that one node runs for jobs.
+    """Runs this node's consensus rounds, which decide the owner and the outcome of each job.
 
     Args:
-        review_after: schedules another review of a job after a delay in nanoseconds.
+        review_after: has a job examined again after a delay in nanoseconds.
     """
 
     def __init__(
@@ -79,14 +79,14 @@ class JobAgreement:
         self._review_after = review_after
         self._rounds: dict[Hashable, _Round] = {}
         self._last_ticket = 0
-        # The latest round of each job, and the jobs that wait to request a ballot.
+        # `_latest` has each job's latest consensus round, and `_queued` the jobs that wait to request a ballot.
         self._latest: dict[str, Hashable] = {}
         self._queued: OrderedDict[str, None] = OrderedDict()
         self._cancellations: dict[str, _Cancellation] = {}
 
     @property
     def outcomes_in_flight(self) -> int:
-        """How many outcomes await confirmation."""
+        """How many job outcomes wait for a majority to confirm them."""
         return sum(each.written is not None and each.written.ending is not None for each in self._rounds.values())
 
     # --- outcomes
@@ -111,7 +111,8 @@ class JobAgreement:
     def propose(self, record: Record, job: Job) -> None:
         """Stores the outcome of an attempt that ran here; `job` is the job with its `ending` set.
 
-        The outcome is final at once if this node may decide alone. Otherwise a majority must confirm it first.
+        The outcome is final at once if no other node can end the job, or if the only other voter is unreachable.
+        Otherwise a majority must confirm it first.
         """
         if job.label.startswith(FAILOVER) or self._decides_alone(job):
             self._store.finish(record, job)
@@ -143,8 +144,8 @@ class JobAgreement:
         if job.node != self._here:
             return False
         ballot = job.ballot
-        # The same job id may have been submitted at another node. Decide alone only if no majority has answered in
-        # time.
+        # The job has no ballot yet, so the same id may have been submitted at another node. Decide alone only if this
+        # node accepted the job without a majority and still has none.
         if ballot is None:
             return job.is_local and self._lease.state in (LeaseState.ISOLATED, LeaseState.SURVIVOR)
         return job.is_local or (
@@ -155,7 +156,7 @@ class JobAgreement:
 
     @property
     def is_ballot_wanted(self) -> bool:
-        """Whether `start_rounds` may have work."""
+        """Whether any job waits for `start_rounds` to request a ballot for it."""
         return bool(self._queued)
 
     def is_in_flight(self, job: str) -> bool:
@@ -200,7 +201,7 @@ class JobAgreement:
             return None if job.is_claimed else job._replace(is_local=False)
         if not self._failover.is_orphan(job):
             return None
-        run = Run(lost_count=job.run.lost_count)  # the takeover does not count as a crash against the job
+        run = Run(lost_count=job.run.lost_count)  # the owner's failure is not counted as a crash by the job
         return job._replace(node=self._here, run=run, is_claimed=False, is_local=False, is_placed=False)
 
     def answered(self, event: TicketEvent) -> None:
@@ -223,7 +224,7 @@ class JobAgreement:
         self._review_after(done.job, RETRY_NS)
 
     def _confirmed(self, record: Record, written: Job) -> bool:
-        """After a majority has confirmed a write of a job, makes its outcome final or marks the job as claimed.
+        """After a majority has confirmed a write of a job, makes its outcome final or lets its owner start it.
 
         Returns False if the job has changed meanwhile, so that the write no longer matters.
         """

@@ -55,7 +55,7 @@ class Attempt:
     """A job that a host is running.
 
     Attributes:
-        job: the version with which the attempt began.
+        job: the job's data when the attempt began.
         run: the progress that the handler last reported.
         write_ns: the earliest time for the next write of the progress.
     """
@@ -102,7 +102,8 @@ class Attempts:
         self._by_call: dict[int, Attempt] = {}
         self._unwritten: dict[str, Attempt] = {}
         self._suspects: dict[str, HostId] = {}
-        # Attempts that were cancelled or timed out, and whose handlers still occupy a slot.
+        # Attempts that were cancelled or timed out, and whose handlers still count toward their host's concurrency
+        # limit.
         self._stopping: list[Attempt] = []
 
     def __len__(self) -> int:
@@ -115,7 +116,7 @@ class Attempts:
 
     @property
     def is_busy(self) -> bool:
-        """Whether an attempt is running, still occupies a slot, or has a reply to collect."""
+        """Whether a job's handler is running or is still stopping, or its result has not been collected yet."""
         return bool(self._by_job or self._stopping) or self._caller.out is not None
 
     def hosts_with_suspect(self) -> list[HostId]:
@@ -153,7 +154,7 @@ class Attempts:
         return True
 
     def _version_of(self, attempt: Attempt, record: Record | None) -> Job | None:
-        """Returns the job's current data with an attempt's progress, for writing; None if the attempt is outdated.
+        """Returns the stored job updated with an attempt's progress, ready to write; None if the attempt is outdated.
 
         An attempt is outdated if its job has ended, was retried as a dead letter, or has another owner.
         """
@@ -187,7 +188,7 @@ class Attempts:
         return attempt if attempt is not None and attempt.turn is turn and attempt.host == host else None
 
     def write_progress(self) -> None:
-        """Stores the progress of the attempts whose interval has passed."""
+        """Stores the progress that job handlers have reported, at most once per `PROGRESS_INTERVAL_NS` for each job."""
         now_ns = self._kernel.now_ns
         for attempt in [each for each in self._unwritten.values() if each.write_ns <= now_ns]:
             del self._unwritten[attempt.job.id]
@@ -209,7 +210,10 @@ class Attempts:
             self._stop(attempt)
 
     def interrupt(self, host: HostId | None) -> list[str]:
-        """Cancels the handlers of one host, or of all hosts, without counting a crash. Returns the jobs' ids."""
+        """Cancels the running jobs of one host, or of all hosts, so that they can start again. Returns their ids.
+
+        The interruption counts neither as a failure nor as a crash.
+        """
         attempts = [each for each in self._by_job.values() if host is None or each.host == host]
         for attempt in attempts:
             self._stop(attempt)
@@ -226,12 +230,13 @@ class Attempts:
         del self._by_job[attempt.job.id], self._by_call[attempt.turn.id]
         self._unwritten.pop(attempt.job.id, None)
         self._suspects.pop(attempt.job.id, None)
-        # Never abandon the turn as overdue. That would free its slot although its handler may still be running.
+        # Remove the turn's deadline. A timeout would let the host get another job although this handler may still be
+        # running.
         attempt.turn.deadline_ns = NEVER_NS
         self._stopping.append(attempt)
 
     def take_freed(self) -> list[Kind]:
-        """Returns the (actor, action) pairs whose slots were freed since the last call, because a handler returned."""
+        """Returns the (actor, action) pairs that may start another job, because a handler has returned meanwhile."""
         if not self._stopping:
             return []
         freed = [each.job.kind for each in self._stopping if each.turn.phase is TurnPhase.DONE]

@@ -13,9 +13,9 @@ from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 
 CACHED_MAX: Final = 1_024
-"""The capacity of the cache of job records, and of the cache of their calls.
+"""How many decoded job records are cached, and how many of the stored calls that hold the jobs' arguments.
 
-A node works on fewer jobs than this between two commits.
+A node works on fewer jobs than this between two disk commits.
 """
 
 CALL_BYTES_MAX: Final = 4_096
@@ -26,11 +26,12 @@ class Record(NamedTuple):
     """A job's decoded record, which may hold several versions of the job that different nodes wrote (`records`).
 
     Attributes:
-        job: the version with the highest rank. Its counters include the attempts of failovers.
-        failovers: the unfinished versions that the survivor of two voters wrote in the same generation.
+        job: the winning version (`records.rank`). Its counters include the attempts in `failovers`.
+        failovers: the unfinished attempts that one of exactly two voters made while the other was unreachable.
         versions: all versions.
-        keys: all keys of the map.
-        has_call: the call is stored here. It may arrive after the record, because events are not delivered in order.
+        keys: all keys of the LWWMap that stores the versions.
+        has_call: the entry with the job's argument (its call) is stored here. It may arrive after the record, because
+            replication events are not delivered in order.
     """
 
     job: Job
@@ -66,15 +67,16 @@ class Observed:
         view = replica.peek(self.key)
         if view is self.view:
             return view is None or view.version == self.version
-        # A checkpoint packs the entries of jobs, and each read of a packed entry returns a new view of the same row.
+        # A checkpoint compacts job entries into encoded rows (`PackedEntry`). Each read of such an entry returns a new
+        # view object, so the rows are compared instead.
         return isinstance(view, PackedEntry) and isinstance(self.view, PackedEntry) and view.row is self.view.row
 
 
 class CachedRecord:
-    """A record, which is valid while its own entry and the entry of its call are unchanged.
+    """A job's decoded record. It is valid while the entries with the record and the job's argument are unchanged.
 
     Attributes:
-        is_indexed: the index reflects this state of the job.
+        is_indexed: the `JobIndex` reflects this state of the job.
         is_announced: `JobStore.take_change` has reported this state of the job.
     """
 
@@ -105,7 +107,7 @@ class JobCache:
         return None
 
     def put_record(self, cached: CachedRecord) -> None:
-        """Caches a record, and forgets the job's call if it was cleared."""
+        """Caches a job's record. Also drops the job's cached call (with its argument) if that is no longer stored."""
         if len(self._records) >= CACHED_MAX:
             self._records.clear()
         self._records[cached.record.job.id] = cached
@@ -113,7 +115,7 @@ class JobCache:
             self._calls.pop(cached.record.job.id, None)
 
     def call(self, job: str, key: EntryKey) -> ScheduledCall | None:
-        """Returns a job's call under a key if it is cached and valid."""
+        """Returns the decoded call that runs a job, if it is cached and its entry `key` is unchanged; else None."""
         cached = self._calls.get(job)
         if cached is None:
             return None

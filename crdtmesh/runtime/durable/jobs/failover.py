@@ -1,4 +1,4 @@
-"""Decides which owners are missing, and which node takes over each of their jobs.
+"""Decides which job-owning nodes have failed, and which node takes over each of their jobs.
 
 A node acts only on failures that it has observed while it had a majority. Otherwise a node that returns from a
 partition, and still considers everybody dead, would take over healthy jobs.
@@ -25,8 +25,8 @@ class Failover:
     """Tracks which of the other nodes that own jobs have failed, and decides whether this node takes over their jobs.
 
     Attributes:
-        failed: the owners that have failed. This node may take over their jobs. If it is the survivor of two voters, it
-            may run their jobs without a takeover.
+        failed: the owners that have failed. This node may take over their jobs. If it is the only reachable one of
+            exactly two voters, it may instead run their jobs without becoming their owner.
     """
 
     def __init__(self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls) -> None:
@@ -48,7 +48,7 @@ class Failover:
         return not is_linked and not self._offers.is_live(node)
 
     def update(self) -> frozenset[str]:
-        """Re-evaluates `failed`, and returns the owners that were added. Complexity: O(nodes)."""
+        """Updates the set of failed job owners, and returns the nodes that were added. Complexity: O(nodes)."""
         now_ns, before = self._kernel.now_ns, self.failed
         missing = [node for node in self._store.index.owners if node != self._here and self.is_missing(node)]
         self._missing_since = {node: self._missing_since.get(node, now_ns) for node in missing}
@@ -68,7 +68,7 @@ class Failover:
     def is_orphan(self, job: Job) -> bool:
         """Whether the owner of a job has failed."""
         if job.node in self.failed and not self._has_failed(job.node):
-            # The owner is back. Remove it, so that `update` reports its next failure and its jobs are reviewed
+            # The owner is back. Remove it, so that `update` reports its next failure and its jobs are examined again
             # then.
             self.failed -= {job.node}
         return job.node in self.failed

@@ -1,6 +1,7 @@
-"""In-memory index of the mesh's open jobs by owner and by due time, with counts for placement and monitoring.
+"""In-memory index of the mesh's unfinished (*open*) jobs by owner and due time, with counts for load balancing.
 
-It is updated when a job changes, so a node does no periodic work for the jobs of other nodes.
+The counts also serve monitoring. The index is updated when a job changes, so a node does no periodic work for the jobs
+of other nodes.
 """
 
 import enum
@@ -22,11 +23,11 @@ class _Stage(enum.IntEnum):
 
 
 class _Group:
-    """The open jobs of one kind, that is, of one actor and action.
+    """The unfinished jobs of one actor and action.
 
     Attributes:
         waiting: since when each due job has waited, in Unix milliseconds, in the order in which they became due.
-        loads: for each owner, the number of jobs that occupy a slot or are about to.
+        loads: for each owning node, the number of its jobs that are running or ready to run.
     """
 
     __slots__ = ("kind", "loads", "stages", "waiting")
@@ -41,8 +42,8 @@ class _Group:
 class _Entry:
     """The index entry of an unfinished job.
 
-    `needs_slot` says whether the job counts toward its owner's load. It is False if the job cannot use a free slot, for
-    example because its call has not arrived.
+    `needs_slot` says whether the job counts toward its owner's load. It is False if the job could not start even on an
+    idle host, for example because its argument has not arrived.
     """
 
     __slots__ = ("due_ms", "group", "needs_slot", "owner", "stage")
@@ -56,7 +57,7 @@ class _Entry:
 
 
 class JobIndex:
-    """All open jobs that this node knows. Every operation on one job is O(log n) at most."""
+    """All unfinished jobs that this node knows. An operation on one job takes amortised O(log n)."""
 
     def __init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
@@ -65,20 +66,20 @@ class JobIndex:
         self._delayed: list[tuple[int, str]] = []
 
     def __len__(self) -> int:
-        """The number of open jobs."""
+        """The number of unfinished jobs."""
         return len(self._entries)
 
     @property
     def owners(self) -> Collection[str]:
-        """The nodes that own open jobs."""
+        """The nodes that own unfinished jobs."""
         return self._owned.keys()
 
     def owned_by(self, node: str) -> Collection[str]:
-        """Returns the ids of a node's open jobs."""
+        """Returns the ids of a node's unfinished jobs."""
         return self._owned.get(node, {}).keys()
 
     def owner(self, job: str) -> str:
-        """Returns the owner of an open job; empty for other ids."""
+        """Returns the node that owns an unfinished job; empty for other ids."""
         entry = self._entries.get(job)
         return "" if entry is None else entry.owner
 
@@ -93,7 +94,7 @@ class JobIndex:
         return 0 if group is None else group.loads[node]
 
     def put(self, job: Job, *, has_call: bool, now_ms: int) -> None:
-        """Adds an open job, or updates it."""
+        """Adds an unfinished job, or updates it."""
         before = self._entries.get(job.id)
         is_same_time = before is not None and before.due_ms == job.due_ms
         was_delayed = before is not None and before.stage is _Stage.DELAYED
@@ -104,8 +105,8 @@ class JobIndex:
         else:
             stage = _Stage.WAITING
         group = self._groups.get(job.kind) or self._groups.setdefault(job.kind, _Group(job.kind))
-        # A job that is suspected of crashing hosts may have to wait even if slots are free. While it waits, it does not
-        # count as load, or it would keep other jobs away from its node.
+        # A job that is suspected of crashing hosts may have to wait even if hosts have free capacity. While it waits,
+        # it does not count as load, or it would keep other jobs away from its node.
         needs_slot = has_call and job.ending is None and (job.run.is_running or not job.is_suspect)
         owner = sys.intern(job.node)
         entry = self._entries[job.id] = _Entry(group, owner, stage, job.due_ms, needs_slot=needs_slot)
@@ -148,7 +149,7 @@ class JobIndex:
 
     @property
     def next_due_ms(self) -> int | None:
-        """When the next delayed job is due; may be early."""
+        """When the next delayed job is due. The time may be too early, because the heap keeps outdated items."""
         return self._delayed[0][0] if self._delayed else None
 
     def take_due(self, now_ms: int, most: int) -> list[str]:

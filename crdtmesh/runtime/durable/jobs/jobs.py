@@ -93,12 +93,12 @@ class Jobs:
         )
         self._lease_seen = LeaseState.WAITING, 0
         self._check_ns = 0
-        # Kinds (actor and action) that may have both a ready job and a free slot.
+        # The (actor, action) pairs that may have both a queued job and a host with the capacity to run it.
         self._woken: dict[Kind, None] = {}
         # This node's jobs that must be examined again when the node gains or loses its majority.
         self._on_lease: dict[str, None] = {}
-        # The jobs to pass to `_review`: `_backlog` as soon as possible, `_reviews` at a set time, and `_retries` when
-        # their backoff ends. A retry also has its stored due time, which shows whether it is outdated.
+        # The jobs to examine (`_review`): `_backlog` as soon as possible, `_reviews` at a set time, and `_retries` when
+        # their backoff ends. An item of `_retries` includes the job's due time, to detect that it is outdated.
         self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
         self._reviews: list[tuple[int, str]] = []
         self._review_ns: dict[str, int] = {}
@@ -140,7 +140,10 @@ class Jobs:
                 self._waiters.changed(found)
 
     def cancel(self, job: str, ending: CallFailure = CANCELLED) -> bool:
-        """Begins to end a job wherever it runs; `follow` reports the outcome. Returns False if it is not open."""
+        """Starts to cancel a job, wherever it runs; `follow` reports the outcome.
+
+        Returns False if the job is unknown or has ended.
+        """
         record = self._store.find(job)
         if record is None or record.job.is_final:
             return False
@@ -149,7 +152,10 @@ class Jobs:
         return True
 
     def drop(self, turn: Turn, job: str) -> bool:
-        """Ends a job for an operator, and replies when the outcome is final. Returns False if the job is not open."""
+        """Cancels a job for an operator, and replies when its outcome is final.
+
+        Returns False if the job is unknown or has ended.
+        """
         if not self.cancel(job, DROPPED):
             return False
         turn.has_written, turn.phase = True, TurnPhase.HELD
@@ -159,7 +165,7 @@ class Jobs:
     # --- events
 
     def changed(self, key: EntryKey) -> bool:
-        """Handles a changed entry. Returns False if it is not a job's record or one of its companion entries."""
+        """Handles a changed entry. Returns False if it does not hold a job's record, call or dead letter."""
         name = records.job_in(key)
         if not name:
             return False
@@ -178,7 +184,7 @@ class Jobs:
         return True
 
     def answered(self, event: TicketEvent) -> None:
-        """Handles the outcome of a commit ticket. Tickets of other components are ignored."""
+        """Handles the voters' response to a consensus request about a job. Ignores other components' tickets."""
         self._agreement.answered(event)
 
     def report_progress(self, host: HostId, steps: Iterable[tuple[int, float, str]]) -> None:
@@ -190,7 +196,7 @@ class Jobs:
         self._attempts.trace(host, tracebacks)
 
     def owners_changed(self) -> None:
-        """Handles a change of hosts or nodes, which may free slots and change the successors of failed owners."""
+        """Handles a change of hosts or nodes, which may let queued jobs start, or make this node take over jobs."""
         self._failover.update()
         self._review_jobs_of(self._failover.failed)
         self._woken.update(dict.fromkeys(self._ready.kinds))
@@ -208,7 +214,7 @@ class Jobs:
         self._interrupt(host)
 
     def drain(self) -> None:
-        """Interrupts all jobs and transfers them, because this node is about to exit."""
+        """Interrupts this node's jobs and passes them to other nodes if possible, because it is about to exit."""
         self._slots.release_holds()
         self._interrupt(None)
         self._waiters.drain()
@@ -224,8 +230,8 @@ class Jobs:
     def _review(self, name: str, record: Record | None, *, is_overdue: bool = False) -> None:
         """Examines a job and takes this node's next step for it, such as queueing it, taking it over or ending it.
 
-        `is_overdue` is True if a scheduled wait has passed, so any node that was confirming an outcome has had time to
-        finish.
+        `is_overdue` is True if the delay from `_review_after` has passed, so a node that had proposed an outcome for
+        the job has had time to get it confirmed by a majority.
         """
         self._attempts.stop_if_outdated(name, record)
         if record is None or record.job.is_final:
@@ -258,7 +264,7 @@ class Jobs:
             self._wake(job.kind)
 
     def _is_heir(self, job: Job) -> bool:
-        """Whether the owner of a job has failed, and this node is to continue with it."""
+        """Whether the owner of a job has failed, and this node should run the job in its place."""
         if not self._failover.is_orphan(job):
             return False
         return (self._lease.is_survivor and not self._store.is_legacy(job)) or self._failover.is_successor(job)
@@ -290,7 +296,7 @@ class Jobs:
             self._store.write(record, job._replace(is_local=False))
 
     def _without_call(self, record: Record) -> None:
-        """Handles a job of this node whose record has arrived without its call, which holds the argument.
+        """Handles a job that this node owns, but whose argument (a separate entry, its call) has not arrived.
 
         The job fails only after a day, because the call may be on a node that is stopped.
         """
@@ -312,7 +318,7 @@ class Jobs:
             self._agreement.request_ballot(job.id)
 
     def _lane_of(self, record: Record | None) -> Lane | None:
-        """Returns the queue (`Lane`) in which a job should wait for a free slot; None if this node may not start it."""
+        """Returns the queue (`Lane`) in which a job should wait for a host; None if this node may not start it."""
         if record is None or not record.has_call or record.job.ending is not None:
             return None
         job = record.job
@@ -344,7 +350,7 @@ class Jobs:
             self._woken[kind] = None
 
     def settle(self) -> None:
-        """Does the work of this loop iteration: collects ended attempts, starts rounds, and fills free slots."""
+        """Ends a loop iteration: collects the jobs' results, starts consensus rounds, and starts queued jobs."""
         if not (self._woken or self._attempts.is_busy or self._agreement.is_ballot_wanted):
             return
         self._attempts.collect()
@@ -362,7 +368,7 @@ class Jobs:
             self._arm()
 
     def _dispatch(self, kind: Kind) -> None:
-        """Starts an action's queued jobs, or passes them to other nodes, in priority order until no slot is free."""
+        """Starts an action's queued jobs or passes them to other nodes, by priority, while hosts have capacity."""
         lanes = [Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):
             first = self._ready.first(kind, lanes)
@@ -376,7 +382,7 @@ class Jobs:
         self._woken[kind] = None
 
     def _place(self, record: Record) -> bool:
-        """Starts or transfers a job. Returns False if it has to wait."""
+        """Starts a job on a local host, or makes another node its owner. Returns False if the job has to wait."""
         job = record.job
         is_owner = self._may_start_as_owner(job)
         place = self._slots.choose(job, self._attempts.hosts_with_suspect(), may_transfer=is_owner)
@@ -417,15 +423,16 @@ class Jobs:
         self._arm()
 
     def tick(self, *, now_ns: int) -> None:
-        """Stores progress, checks for failed owners, and examines the jobs that have become due."""
+        """Stores jobs' progress, checks for failed owners, and examines the jobs that have become due."""
         self._attempts.write_progress()
         if self._check_ns <= now_ns:
             self._check_ns = now_ns + CHECK_NS
             self._lease_changed()
             self._review_jobs_of(self._failover.update())
             self._slots.release_holds()
-            # Recheck the queues of all actions, because two changes come without an event: the pause between transfers
-            # ends (`slots.HOLD_NS`), or an ordinary call of a TASK actor frees a slot that it shares with jobs.
+            # Recheck every action's job queue, because no event reports these two changes: the pause before a job may
+            # be transferred to another node again (`slots.HOLD_NS`) ends, or an ordinary call of a TASK actor ends and
+            # frees host capacity that it shares with jobs.
             self._woken.update(dict.fromkeys(self._ready.kinds))
         self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
         while self._retries and self._retries[0][0] <= now_ns:
@@ -444,7 +451,7 @@ class Jobs:
                 self._review(name, self._store.find(name), is_overdue=True)
 
     def next_ns(self) -> int | None:
-        """Returns when `tick` has work; may be early."""
+        """Returns when to call `tick` next, or None. The time may be earlier than necessary."""
         now_ns = self._kernel.now_ns
         if self._backlog:
             return now_ns

@@ -21,7 +21,10 @@ class Lane(enum.IntEnum):
     SUSPECT = enum.auto()
     """Jobs that are suspected of crashing their hosts. A host runs only one suspect at a time."""
     IMMEDIATE = enum.auto()
-    """Jobs with a generated id that this node accepted without a majority. They need not wait for the grace period."""
+    """Jobs that this node accepted without a majority, under a generated id that no other node can have.
+
+    They may start during the grace period after the loss of the majority, in which all other jobs wait.
+    """
 
 
 class _Heap:
@@ -40,7 +43,7 @@ class _Heap:
 
 
 class ReadyJobs:
-    """The jobs that wait for a free slot at this node. Insertion takes O(log n), and removal amortised O(log n)."""
+    """The jobs that wait at this node for a host with free capacity. Insertion and removal take amortised O(log n)."""
 
     def __init__(self) -> None:
         self._heaps: dict[Kind, dict[Lane, _Heap]] = {}
@@ -57,7 +60,7 @@ class ReadyJobs:
         return kind in self._heaps
 
     def put(self, job: Job, lane: Lane) -> None:
-        """Queues a job. If it is in this lane already, it keeps its position."""
+        """Adds a job to the queue for its start condition (`lane`). If it is there already, it keeps its position."""
         member = self._members.get(job.id)
         if member is not None and member[0].lane is lane and member[0].kind == job.kind:
             return
@@ -86,7 +89,7 @@ class ReadyJobs:
             heapify(heap.items)
 
     def first(self, kind: Kind, lanes: Iterable[Lane]) -> tuple[str, Lane] | None:
-        """Returns (id, lane) of the job of this actor and action that should start next, among these lanes; or None."""
+        """Returns (id, lane) of an action's next job to start, from the queues (`lanes`) that are allowed; or None."""
         best: tuple[_Item, Lane] | None = None
         for lane in lanes:
             heap = self._heaps.get(kind, {}).get(lane)

@@ -1,4 +1,4 @@
-"""The stored format of a job: a record (an LWWMap) and a call (a companion entry in the same shard).
+"""The stored format of a job: a record (an LWWMap) and a call (a hidden entry in the same shard, with the argument).
 
 The map holds *versions* of the job. Each version is a complete `Job` under a key that only one node at a time writes,
 and readers take the version with the highest rank. Clocks therefore never decide who owns a job or how it ended.
@@ -12,7 +12,8 @@ and readers take the version with the highest rank. Clocks therefore never decid
 | `final:failover:NODE` | An outcome decided by the survivor of two voters. |
 | `final:ballot:HEX` | The outcome that a majority has confirmed. |
 
-`failover:NODE` records a survivor's attempt. It has no rank, because it does not change the owner.
+`failover:NODE` records an attempt by a *survivor*, one of exactly two voters while the other is unreachable. It has no
+rank, because it does not change the owner.
 
 The event that writes a final version also clears the call, so a job is never lost between the two. Retrying a dead
 letter restores the call with the next *generation* number in its `notes` field. A higher generation outranks every
@@ -45,7 +46,7 @@ Ending: TypeAlias = CallFailure | tuple[str, bytes]
 """A failure, or the type URL and payload of a result."""
 
 STORE_FORMAT: Final = 6
-"""The data format that a node's disk needs once it has a job record in any layout other than the legacy one."""
+"""The on-disk format version that is needed once a job's record has a layout that older releases cannot read."""
 
 LEGACY: Final = ""
 SUBMITTED: Final = "submitted:"
@@ -56,7 +57,7 @@ FINAL: Final = "final:"
 LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
 
 GENERATION_NOTE: Final = "generation"
-"""The key in a failed job's `CallDetails.notes` that holds the job's next generation number.
+"""The key in a failed job's `CallDetails.notes` for its next *generation*, the count of its dead-letter retries.
 
 When an operator retries the dead letter, that number makes the job outrank its earlier final outcome.
 """
@@ -71,17 +72,17 @@ _UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "
 _MARK: Final = f"{SEPARATOR}job"
 _TYPE: Final = "LWWMap"
 
-# The expected types of a stored version's fields, for validation. `_MORE_TYPES` follow `_HEAD_TYPES`, and are stored
-# separately, under the key `more`, in the legacy format.
+# The expected types of a stored `Job`'s fields, for validation. `_MORE_TYPES` follow `_HEAD_TYPES`, except in the
+# format of older releases, which stores them under the separate map key `more`.
 _HEAD_TYPES: Final = [str, str, str, str, int, str, bool, int, float, str]
 _MORE_TYPES: Final = [int, int, int, int, int, int, int, str, str]
 
 
 class JobPhase(enum.StrEnum):
-    """The phase that clients see."""
+    """The status of a job that clients see."""
 
     WAITING = "waiting"
-    """The job waits for its due time, a retry, a host or a free slot."""
+    """The job waits for its due time, a retry or a host with free capacity."""
     RUNNING = "running"
     DONE = "done"
     FAILED = "failed"
@@ -107,7 +108,8 @@ class Job(NamedTuple):
 
     Attributes:
         at_ms: the due time in the key of its call, in Unix milliseconds; 0 for at once.
-        node: the owner. In a failover version, the survivor.
+        node: the owner. If `label` starts with `FAILOVER`, the voter that runs the job in place of its unreachable
+            owner.
         label: the map key of this version, without `FINAL`.
         generation: how often the job was retried as a dead letter.
         asked_ms: when it was first due. Orders jobs of equal priority.
@@ -158,7 +160,7 @@ class Job(NamedTuple):
 
     @property
     def answer(self) -> tuple[str, bytes] | None:
-        """The final result, or None."""
+        """The type URL and payload of the job's result; None if it has failed or its outcome is not final."""
         return self.ending if self.is_final and not isinstance(self.ending, CallFailure) else None
 
     @property
@@ -168,7 +170,7 @@ class Job(NamedTuple):
 
     @property
     def phase(self) -> JobPhase:
-        """The phase. A job whose outcome awaits confirmation stays in the phase that it had."""
+        """The job's status for clients. It does not change while an outcome waits for a majority to confirm it."""
         if self.is_final:
             return JobPhase.FAILED if isinstance(self.ending, CallFailure) else JobPhase.DONE
         return JobPhase.RUNNING if self.run.is_running else JobPhase.WAITING
@@ -186,9 +188,10 @@ class Job(NamedTuple):
 
     @property
     def ballot(self) -> Ballot | None:
-        """The ballot under which this version of the job was written; None for an unclaimed or failover version.
+        """The ballot under which this version of the job was written, or None.
 
-        Versions in the legacy format count as ballot zero.
+        A submission that no majority has accepted yet has no ballot, and neither has a version that one of exactly two
+        voters wrote alone. Versions in the format of older releases count as ballot zero.
         """
         if self.label in (LEGACY, BALLOT):
             return NO_BALLOT
@@ -201,7 +204,7 @@ def key_of(job: str) -> EntryKey:
 
 
 def call_key_of(job: str, at_ms: int) -> EntryKey:
-    """Returns the key of a job's call with this due time."""
+    """Returns the key of the entry that stores a job's call, with its argument. The key contains the due time."""
     return EntryKey(MESH_SYSTEM, f"{JOB_PREFIX}{job}{_MARK}{CALLS_MARK}{at_ms:016x}\x1f{job}", CALL_TYPE)
 
 
@@ -224,9 +227,10 @@ def label_of(ballot: Ballot) -> str:
 
 
 def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
-    """Returns the sort key that decides which version of a job counts; see the table in the module's docstring.
+    """Returns the sort key of a job's version. Of the versions that nodes have written, the highest wins.
 
-    If a job was submitted at several nodes, the submission that has progressed furthest ranks highest.
+    The module's docstring lists the order. If a job was submitted at several nodes, the submission that has progressed
+    furthest ranks highest.
     """
     if job.label.startswith(SUBMITTED):
         return job.generation, int(job.is_final), job.ending is not None, job.attempt > 0, not job.is_local, job.label
@@ -240,9 +244,9 @@ def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
 
 
 def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
-    """Returns the winning version of a job, and the versions that record a surviving voter's unfinished attempts.
+    """Returns the winning version of a job, and the unfinished attempts that one of two voters has made alone.
 
-    The latter take no part in the ranking, because they do not change the job's owner.
+    Those attempts take no part in the ranking, because they do not change the job's owner.
     """
     best: Job | None = None
     failovers: list[Job] = []
@@ -272,15 +276,15 @@ def operations(job: Job) -> list[Operation]:
 
 
 def legacy_target(job: Job) -> Operation:
-    """Returns the operation that begins a record in the legacy format."""
+    """Returns the map operation that stores a new job's actor, action and due time in the format of older releases."""
     return Operation("put", ("job", [*job.actor, job.action, job.at_ms]))
 
 
 def versions_in(job: str, record: Mapping[str, Any]) -> list[Job]:
-    """Returns the readable versions in a record.
+    """Decodes the versions of a job that nodes have written to its record (a map), skipping malformed versions.
 
-    A version in the legacy format is returned with `is_final` False. Whether it is final depends on whether the job's
-    call is still stored, which `JobStore` checks.
+    A version in the format of older releases is returned with `is_final` False. Whether it is final depends on whether
+    the job's call is still stored, which `JobStore` checks.
     """
     found = [_version(job, key, value) for key, value in record.items() if key not in LEGACY_KEYS]
     if "job" in record:

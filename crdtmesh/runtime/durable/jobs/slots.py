@@ -1,8 +1,8 @@
 """Chooses where a due job runs: at a host of this node, or at another node that has a free slot.
 
-A host has `limit` slots for each action. A slot is occupied until the host reports that the handler has ended, even if
-the job was cancelled long before. Other nodes announce their slots together with the actors that they host, and their
-load is known from the replicated records.
+A *slot* is the capacity to run one job, and a host has `limit` slots for each action. A slot is occupied until the host
+reports that the handler has ended, even if the job was cancelled long before. Other nodes announce their slots together
+with the actors that they host, and their load is known from the replicated records.
 """
 
 from collections.abc import Collection
@@ -19,10 +19,10 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 
 HOLD_NS: Final = 1_000_000_000
-"""After a node has received a job from another node, it keeps already transferred jobs of that action this long.
+"""How long a node that has received a job stops passing on that action's previously transferred or started jobs.
 
-Each node's view of free slots lags, so without this pause two nodes could transfer a job back and forth as fast as
-their link allows.
+Each node's view of the others' load lags, so without this pause two nodes could transfer a job back and forth as fast
+as their link allows.
 """
 
 
@@ -45,7 +45,7 @@ class Slots:
         self._held_until.setdefault(kind, self._kernel.now_ns + HOLD_NS)
 
     def release_holds(self) -> list[Kind]:
-        """Ends the expired pauses in passing jobs on (`HOLD_NS`), or all pauses if the node is shutting down.
+        """Lets received jobs move to other nodes again once `HOLD_NS` has passed, or at once during shutdown.
 
         Returns the (actor, action) pairs concerned.
         """
@@ -56,7 +56,7 @@ class Slots:
         return kinds
 
     def choose(self, job: Job, with_suspect: Collection[HostId], *, may_transfer: bool) -> Host | str | None:
-        """Returns a host of this node, the name of another node, or None if the job has to wait.
+        """Chooses where a job runs: returns a local host, the name of another node, or None if the job has to wait.
 
         Args:
             with_suspect: hosts that are running a suspect. A suspect is a job that may be crashing hosts. Each host
@@ -96,10 +96,10 @@ class Slots:
         return [host for host in hosts if not host.is_finishing and job.action in host.definition(job.actor).actions]
 
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
-        """Returns the load per slot and the name of the least loaded other node. The name is empty if there is none.
+        """Returns the utilisation (jobs / capacity) and name of the least loaded other node, or "" as the name if none.
 
-        An older node does not announce its number of slots. It is assumed to have `limit` slots, and gets only jobs in
-        the legacy format, because it cannot read the others.
+        An older node does not announce its capacity, so `limit` is assumed. It gets only jobs that are stored in the
+        old format, because it cannot read the others.
         """
         found: list[tuple[float, str]] = []
         for node, offer in self._offers.by_node(job.actor).items():

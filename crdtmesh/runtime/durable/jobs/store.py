@@ -32,10 +32,10 @@ class JobStore:
     """All jobs that this node knows.
 
     Attributes:
-        index: the index of the open jobs.
+        index: the index of the unfinished jobs.
         results_bytes: the size of all stored results.
         marked_running: jobs whose record says that they run at this node.
-        accepted_alone: jobs with a new id that this process has accepted without a majority and not yet started.
+        accepted_alone: jobs with a generated id that this process has accepted without a majority and not yet started.
     """
 
     def __init__(self, kernel: Kernel, add_dead_letter: AddDeadLetter) -> None:
@@ -70,7 +70,10 @@ class JobStore:
         return None if cached is None else cached.record
 
     def call_of(self, job: Job) -> ScheduledCall | None:
-        """Returns the call of a job, which the caller must not modify; None if it was cleared or has not arrived."""
+        """Returns the stored call with a job's argument; None if it was removed or has not arrived.
+
+        The call may be cached, so the caller must not modify it.
+        """
         key = job.call_key
         call = self._cache.call(job.id, key)
         if call is None:
@@ -96,7 +99,7 @@ class JobStore:
     def _combine(self, entry: Observed, versions: list[Job], keys: tuple[str, ...]) -> CachedRecord | None:
         """Builds and caches a job's `Record` from the versions that different nodes have written.
 
-        Returns None if the only versions are attempts of a surviving voter, which do not name the job's owner.
+        Returns None if no version names the job's owner, because all are attempts that one of two voters made alone.
         """
         job, failovers = records.split(versions)
         if job is None:
@@ -115,15 +118,15 @@ class JobStore:
         return cached
 
     def _resolve_legacy(self, job: Job, value: Any) -> Job:
-        """Decides whether a legacy job has ended.
+        """Decides whether a job that is stored in the format of older releases has ended.
 
-        In the legacy format, removing the call is what ends a job, and restoring it retries a dead letter. The
-        exception is a call that a newer node stored when the finished job's id was submitted again; that job stays
-        ended.
+        In that format, removing the entry with the job's call is what ends a job, and restoring it retries a dead
+        letter. The exception is a call that a newer node stored when the finished job's id was submitted again; that
+        job stays ended.
         """
         if self._replica.peek(job.call_key) is None:
-            # An older node has dropped the job without writing an outcome. `is_running` makes the owner write one
-            # (`tidy`).
+            # An older node has dropped the job without writing an outcome. Setting `is_running` makes the job's owner
+            # write the outcome, in `tidy`.
             if job.ending is None:
                 return job._replace(ending=records.DROPPED, is_final=True, run=Run(is_running=True))
             return job._replace(is_final=True, run=job.run._replace(is_running=False))
@@ -188,7 +191,7 @@ class JobStore:
         return job.label == LEGACY and not self._kernel.records_owners
 
     def create(self, job: Job, call: ScheduledCall, *, has_record: bool) -> None:
-        """Stores a submission with its call, or the call alone if the record exists.
+        """Stores a new job's record with its call (which holds the argument), or only the call if the record exists.
 
         Raises:
             CrdtError, ReplicationError: nothing was changed.
@@ -251,7 +254,7 @@ class JobStore:
         self.refresh(job.id)
 
     def tidy(self, record: Record) -> None:
-        """Removes leftovers of a job that has ended: this node's duplicate submission, or a call that arrived late."""
+        """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late."""
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:
@@ -260,8 +263,8 @@ class JobStore:
         elif job.node == self._here and job.run.is_running:
             self.finish(record, job)
         elif job.node == self._here and record.has_call:
-            # Remove the call only if its submission time matches the job's. Otherwise it belongs to a new job that
-            # reuses the id, after this job's result expired on another node.
+            # Remove the stored call only if it was first due (`asked_ms`) when this job was. Otherwise it belongs to a
+            # new job that reuses the id, after this job's result expired on another node.
             call = self.call_of(job)
             if call is not None and records.number_in(call.about.notes, ASKED_NOTE) == job.asked_ms:
                 self._apply(job.id, Update(call.key, _CLEAR))
@@ -285,7 +288,7 @@ class JobStore:
         """Builds a job's record from the version that was just written as its only content, to avoid decoding it."""
         entry = Observed(self._replica, key)
         if entry.view is None or job.label == LEGACY or isinstance(job.ending, CallFailure):
-            return self._read(job.id)  # these lose fields when stored, so the stored form must be read
+            return self._read(job.id)  # old-format jobs and failures lose fields when stored, so read them back
         return self._combine(entry, [job], (FINAL + job.label if job.is_final else job.label,))
 
 

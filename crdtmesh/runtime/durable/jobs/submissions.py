@@ -31,10 +31,10 @@ from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 
 JOBS_MAX: Final = 100_000
-"""The most open jobs in the mesh. Each takes about two kilobytes plus its arguments, on every node."""
+"""The most unfinished jobs in the mesh. Each takes about two kilobytes plus its arguments, on every node."""
 
 ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
-"""The limit on the total size of stored results. Every node holds them in memory."""
+"""The limit on the total size of stored job results. Every node holds them in memory."""
 
 AT_ONCE_MS: Final = 10
 """A job that is due within this time is stored as having no delay.
@@ -84,8 +84,8 @@ class Submissions:
         job = Job(name, actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
         known = self._store.find(name)
         problem = self._problem(job) if known is None else _conflict(known.job, job)
-        # A record may arrive without its call, and the call may even have been lost with a disk. A repeated submission
-        # then supplies the call.
+        # A job's record may arrive without the entry that holds its argument (its call), and that entry may even have
+        # been lost with a disk. A repeated submission then supplies the call.
         if problem is None and (known is None or not (known.has_call or known.job.is_final)):
             metadata[OPERATION_METADATA] = name
             job = self._first_version(job, is_new=is_new) if known is None else known.job
@@ -103,7 +103,7 @@ class Submissions:
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
 
     def _first_version(self, job: Job, *, is_new: bool) -> Job:
-        """Returns a new job's first stored version.
+        """Returns a new job as it is first stored, with its initial ballot if it can have one.
 
         If no other node can have a job with this id, the job gets ballot zero, which needs no consensus round, and may
         start at once. Otherwise this node must first claim the job under a ballot.

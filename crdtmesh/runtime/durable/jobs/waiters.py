@@ -13,7 +13,7 @@ _SWEEP_MIN: Final = 64
 
 
 class JobWaiters:
-    """Waiting calls, by job. A call that has timed out or lost its caller is removed lazily."""
+    """Clients' long polls for jobs, by job id. A poll that has timed out or lost its caller is removed lazily."""
 
     def __init__(self, replies: Replies) -> None:
         self._replies = replies
@@ -36,7 +36,7 @@ class JobWaiters:
         self._sweep_at = 2 * len(self._waiting) + _SWEEP_MIN
 
     def changed(self, job: Job) -> None:
-        """Answers the calls whose condition the job now meets."""
+        """Answers the long polls that were waiting for this change of a job, or for its end."""
         for turn, seen in self._waiting.pop(job.id, ()):
             if not _is_waiting(turn):
                 continue
@@ -48,7 +48,7 @@ class JobWaiters:
                 self._replies.reply(turn, NO_PAYLOAD, b"")
 
     def drain(self) -> None:
-        """Fails all calls, so that their callers ask another node."""
+        """Fails all long polls at shutdown, so that their callers ask another node."""
         for waiting in self._waiting.values():
             for turn, _ in waiting:
                 if _is_waiting(turn):

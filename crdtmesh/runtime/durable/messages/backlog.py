@@ -1,7 +1,8 @@
 """The backlog of one consumer group: the sizes of its blocks, and which of its messages is next.
 
-Messages are stored in *blocks* (`messaging.message_blocks`). Every node tracks the sizes of the blocks. Only a node
-that delivers the group's messages decodes a block, and only when the block may contain the next message.
+Messages are stored in *blocks*, replicated entries that each hold several messages (`messaging.message_blocks`). Every
+node tracks the sizes of the blocks. Only a node that delivers the group's messages decodes a block, and only when the
+block may contain the next message.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +17,7 @@ from crdtmesh.runtime.messaging.message_blocks import Group, began_at, head_of, 
 
 
 class Stored(NamedTuple):
-    """A message in its block. The order of the fields is the order of delivery."""
+    """An encoded message (`element`) and the entry that stores it (`block`). Instances sort in delivery order."""
 
     place: int
     name: bytes
@@ -25,10 +26,11 @@ class Stored(NamedTuple):
 
 
 class Backlog:
-    """The messages that wait for one group.
+    """The durable messages that wait for one consumer group.
 
     Attributes:
-        blocks: for each block, its first possible position, its number of messages and its size in bytes.
+        blocks: for each entry that stores messages (a *block*): the lowest `Stored.place` that it can contain, its
+            number of messages and its size in bytes.
         count, size_bytes: the totals.
         taken: the messages that were handed to the dispatcher, by operation id.
         hosted_ns: when the group was last seen to have a host, or when its backlog began.
@@ -41,8 +43,9 @@ class Backlog:
         self.count = self.size_bytes = 0
         self.taken: dict[bytes, Stored] = {}
         self.hosted_ns = now_ns
-        # Blocks are decoded lazily. `_unread` is a heap of the blocks that are not decoded yet, and `_next` a heap of
-        # the messages from decoded blocks. Both may hold items that have since been removed.
+        # Blocks (the entries that store messages) are decoded lazily. `_unread` is a heap of the blocks that are not
+        # decoded yet, and `_next` a heap of the messages from decoded blocks. Both may hold items that have since been
+        # removed.
         self._unread: list[tuple[int, EntryKey]] = []
         self._read: set[EntryKey] = set()
         self._next: list[Stored] = []
@@ -52,7 +55,7 @@ class Backlog:
         self._repeated: dict[bytes, list[Stored]] = {}
 
     def elements(self, block: EntryKey) -> Mapping[bytes, Any]:
-        """Returns a block's encoded messages, each mapped to the dots of the replication events that added it."""
+        """Returns the encoded messages in an entry (`block`), each with the dots of the writes that added it."""
         view = self._replica.read(block)
         return {} if view is None else view.store.keys
 
@@ -61,7 +64,7 @@ class Backlog:
         return min(dots_of(self.elements(stored.block)[stored.element]))
 
     def changed(self, block: EntryKey, elements: Mapping[bytes, Any], added: Iterable[bytes]) -> None:
-        """Updates the backlog from a block's current messages. `added` lists the messages that may be new."""
+        """Updates the backlog from the messages now in an entry (`block`). `added` lists those that may be new."""
         is_new = block not in self.blocks
         began, count, size_bytes = (began_at(block), 0, 0) if is_new else self.blocks.pop(block)
         self.count += len(elements) - count
@@ -88,7 +91,7 @@ class Backlog:
             heappush(self._next, Stored(place, name, block, element))
 
     def peek(self) -> Stored | None:
-        """Returns the next message to deliver: the earliest that is neither taken nor skipped. Complexity: O(log n)."""
+        """Returns the earliest message that is neither being delivered nor set aside, in amortised O(log n)."""
         unread, heap = self._unread, self._next
         while unread or heap:
             if unread and (not heap or unread[0][0] <= heap[0].place):
@@ -120,24 +123,24 @@ class Backlog:
             heappush(self._next, self._skipped.pop())
 
     def release(self, name: bytes) -> None:
-        """Makes a taken message available again. `peek` ignores it if it was removed."""
+        """Makes a message that was being delivered available again. `peek` ignores it if it was removed meanwhile."""
         if (stored := self.taken.pop(name, None)) is not None:
             for each in (stored, *self._repeated.pop(name, ())):
                 heappush(self._next, each)
 
     def removed(self, name: bytes, element: bytes) -> None:
-        """Forgets a message that has left its block."""
+        """Stops tracking the delivery of a message that was removed from the store, and requeues its duplicates."""
         if (stored := self.taken.get(name)) is not None and stored.element == element:
             del self.taken[name]
             for each in self._repeated.pop(name, ()):
                 heappush(self._next, each)
 
     def oldest_blocks(self) -> list[EntryKey]:
-        """Returns the blocks, oldest first."""
+        """Returns the keys of the entries that store the backlog's messages, oldest first."""
         return sorted(self.blocks, key=self.blocks.__getitem__)
 
     def oldest_ms(self) -> int:
-        """Returns when the oldest message was published, in Unix milliseconds. Complexity: O(blocks)."""
+        """Returns when the oldest message was published, in Unix milliseconds. Sorts all of `blocks` to find it."""
         places: list[int] = []
         for block in self.oldest_blocks():
             if places and min(places) < self.blocks[block][0]:

@@ -1,4 +1,4 @@
-"""The limits of a backlog. A full backlog refuses new messages, so an acknowledged message is not dropped to make room.
+"""Limits on a subscriber's backlog. A full backlog refuses new messages instead of dropping accepted messages.
 
 The exception is an *abandoned* subscriber, which has had no host for an hour. It may be gone permanently, and must
 not block the topic for other subscribers. Its oldest messages are dropped when its backlog is full or they are too old,
@@ -29,7 +29,7 @@ SIZE_BYTES_MAX: Final = 64 << 20
 AGE_MS_MAX: Final = 30 * 24 * 3_600_000
 
 SWEEP_NS: Final = 60_000_000_000
-"""How often each backlog is checked for a host and for its age."""
+"""How often each backlog is checked for expired messages, and for whether its subscriber still has a host."""
 
 ABANDONED_NS: Final = 3_600_000_000_000 + SWEEP_NS
 """How long a consumer group must have had no host before its old messages may be dropped.
@@ -38,13 +38,13 @@ That is an hour, plus one sweep interval, because the time at which the group la
 date.
 """
 
-# When an abandoned subscriber's backlog is full, a tenth of it is dropped at once. Each drop leaves a dead letter, so
-# dropping messages one by one would flood the dead letters.
+# When the backlog of a subscriber that has had no host for an hour is full, a tenth of the backlog is dropped at once.
+# Each drop leaves a dead letter, so dropping messages one by one would flood the dead letters.
 _DROPPED_PART: Final = 10
 
 
 def size_refusal(size_bytes: int, groups: int) -> tuple[ErrorCode, str] | None:
-    """Returns why a message is too large, or None. All of its copies are written in one event."""
+    """Returns an error if a message is too large, or None. Its copies for all subscribers must fit into one write."""
     if size_bytes <= VALUE_SIZE_BYTES_MAX and size_bytes * groups <= ENTRY_BYTES_MAX:
         return None
     return ErrorCode.INVALID_OPERATION, (
@@ -54,7 +54,7 @@ def size_refusal(size_bytes: int, groups: int) -> tuple[ErrorCode, str] | None:
 
 
 class BacklogLimits:
-    """Enforces the limits at one node.
+    """Enforces the count, size and age limits of subscribers' backlogs at one node.
 
     Args:
         has_host: returns whether any live node has a host of an actor.
@@ -92,7 +92,7 @@ class BacklogLimits:
         return None
 
     def record_host(self, backlog: Backlog) -> None:
-        """If the backlog's subscriber has a host on any live node, restarts the time until it counts as abandoned."""
+        """If the backlog's subscriber has a host on any node, restarts the hour after which messages may be dropped."""
         if self._has_host(backlog.group.actor):
             backlog.hosted_ns = self._kernel.now_ns
 

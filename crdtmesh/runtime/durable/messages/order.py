@@ -25,13 +25,13 @@ GAP_RECHECK_NS: Final = 100_000_000
 
 MISSING_NS_MAX: Final = 15_000_000_000
 
-# The most publishing processes, and the most (shard, process) pairs, whose progress is remembered, at about 200 bytes
-# each. Forgetting them is safe: the next message may only have to wait again.
+# The most publishing node processes, and the most (shard, process) pairs, for which this node remembers that no earlier
+# message is missing, at about 200 bytes each. Forgetting them is safe: the next message may only have to wait again.
 _SOURCES_MAX: Final = 16_384
 
 
 class MessageOrder:
-    """Tracks, for each publishing node, the point up to which no message is missing.
+    """Tracks, for each publishing node, up to which message all have arrived, so that they are delivered in order.
 
     Args:
         linked: returns the peers that this node has links to.
@@ -51,7 +51,8 @@ class MessageOrder:
         # `MISSING_NS_MAX` has passed.
         self._arrived_ns: dict[bytes, int] = {}
         self._cleared: set[bytes] = set()
-        # The latest catch-up round, and the publishing processes whose first message had arrived when it began.
+        # Before delivering a publishing process's first message, this node fetches its peers' writes. `_round` is the
+        # latest such catch-up round, and `_covered` has the processes whose first message arrived before it began.
         self._round = 0
         self._covered: set[bytes] = set()
 
@@ -77,8 +78,8 @@ class MessageOrder:
         if run not in self._covered:
             self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
         linked = self._linked()
-        # A read-only peer does not answer catch-up requests, so it is left out. Neither does a voter that does not
-        # count toward quorum yet, so the wait below is limited unless this node has a majority.
+        # A read-only peer does not answer catch-up requests, so it is left out. A voter that does not count toward
+        # quorum yet does not answer either, so the wait below has a time limit unless this node has a majority.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
         if not kernel.lease.has_caught_up_with(self._round, working):
             return kernel.lease.is_current or kernel.now_ns < arrived_ns + MISSING_NS_MAX

@@ -1,9 +1,9 @@
 """Durable messages: stores a message for each consumer group, and hands the waiting messages to the dispatcher.
 
-Each subscribing action of an actor is one `TaskList` of the dispatcher. A task list has one backlog, or several if the
-action was renamed while messages were stored under its former name (`Channels.current_action`). Messages are handed out
-in publishing order. An ordered subscriber gets one message at a time. A group whose hosts share the messages gets as
-many as the hosts' windows allow (`messaging.consumers`).
+Each subscribing action of an actor is one queue of the dispatcher, a `TaskList`. A task list has one backlog, or
+several if the action was renamed while messages were stored under its former name (`Channels.current_action`). Messages
+are handed out in publishing order. An ordered subscriber gets one message at a time. A group whose hosts share the
+messages gets as many as the hosts' in-flight limits allow (`messaging.consumers`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -74,16 +74,16 @@ class DurableMessages:
         self.limits = BacklogLimits(kernel, self.has_host)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
         # Messages stay stored under the action name with which they were published, even if the action is renamed.
-        # `_backlogs` is keyed by that stored group. `_current` maps it to the group with the action's current name, and
-        # `_merged` maps that group to all its backlogs.
+        # `_backlogs` is keyed by the consumer group (actor and action) as stored. `_current` maps it to the group with
+        # the action's current name, and `_merged` maps that group to all its backlogs.
         self._backlogs: dict[Group, Backlog] = {}
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
         self._balancers: dict[Group, Balancer] = {}
         self._assigned: dict[EntryKey, Consumer] = {}
         self._copies: dict[tuple[ActorAddress, bytes], Stored] = {}
-        # `_ready` has the groups that the dispatcher should check now. `_gaps` has the ordered groups whose next
-        # message waits for a missing predecessor.
+        # `_ready` has the consumer groups that the dispatcher should check now. `_gaps` has the groups that need
+        # messages in order, and whose next message waits for an earlier message that may be missing.
         self._ready: dict[Group, None] = {}
         self._gaps: dict[Group, None] = {}
         self._gaps_ns = 0
@@ -105,7 +105,7 @@ class DurableMessages:
         return size_refusal(size_bytes, len(groups)) or self.limits.refusal(backlogs, size_bytes)
 
     def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterator[DurableCall]:
-        """Yields a message as outbox calls, one for each group.
+        """Yields a durable message as outbox calls, one for each consumer group of its topic.
 
         Args:
             source: the publisher. Its name is empty if the publisher is a client.
@@ -124,7 +124,7 @@ class DurableMessages:
     # --- changes
 
     def changed(self, block: EntryKey, touched: Touched, *, is_loaded: bool = False) -> None:
-        """Handles a change of a block. `is_loaded` is True for the blocks that were on disk at startup."""
+        """Handles a change of an entry that stores messages. `is_loaded` is True if it was on disk at startup."""
         if (group := group_of(block)) is None:
             return
         backlog = self._backlogs.get(group) or self._open(group)
@@ -139,8 +139,8 @@ class DurableMessages:
         for element in added:
             self._order.arrived(block, min(dots_of(elements[element])))
         if added:
-            # New messages must be ordered after these. At startup even positions far in the future count, because they
-            # may be this node's own, from a time when its clock was ahead.
+            # This node's next messages must be ordered after these. At startup even timestamps far in the future count,
+            # because they may be this node's own, from a time when its clock was ahead.
             self._blocks.saw(max(map(head_of, added))[0], wall_ms=None if is_loaded else self._kernel.agreed_ms)
         backlog.changed(block, elements, added)
         self._ready[self._current[group]] = None
@@ -166,7 +166,7 @@ class DurableMessages:
             del self._merged[current]
 
     def owners_changed(self) -> None:
-        """Handles a change of hosts on any node, or of the former names of actions. Complexity: O(groups)."""
+        """Rechecks all consumer groups after hosts have changed or an action was renamed. Complexity: O(groups)."""
         self._ready.update(dict.fromkeys(self._merged))
         self._merged = {}
         for backlog in self._backlogs.values():
@@ -188,7 +188,7 @@ class DurableMessages:
     # --- `Source`
 
     def take_woken(self) -> Iterable[TaskList]:
-        """Returns the consumer groups that the dispatcher should check. Also applies the age limit when due."""
+        """Returns the consumer groups that may have messages to deliver. Also applies the age limit periodically."""
         now_ns = self._kernel.now_ns
         if self._sweep_ns <= now_ns:
             self._sweep_ns = now_ns + SWEEP_NS
@@ -201,7 +201,7 @@ class DurableMessages:
         return [TaskList(CallKind.MESSAGE, group.actor, group.action) for group in ready]
 
     def next_ns(self) -> int | None:
-        """Returns when `take_woken` next has work; None if no messages are stored."""
+        """Returns when the dispatcher should call `take_woken` next; None if no messages are stored."""
         if self._ready:
             return self._kernel.now_ns
         return self._gaps_ns if self._gaps else self._sweep_ns if self._backlogs else None
@@ -211,10 +211,11 @@ class DurableMessages:
         return Group(task_list.actor, task_list.action) in self._merged
 
     def take(self, task_list: TaskList, most: int, *, only_own: bool) -> list[ScheduledCall]:
-        """Hands out a consumer group's next messages, oldest first, as far as its order and its hosts allow."""
+        """Hands out a consumer group's oldest messages: one at a time if ordered, else as many as its hosts accept."""
         group = Group(task_list.actor, task_list.action)
         backlogs, definition = self._merged[group], self._hosts.definition(group.actor)
-        # Without the definition this node cannot know whether order is required, and ordered delivery is always safe.
+        # Without the actor's definition this node cannot know whether order is required, and ordered delivery is always
+        # safe.
         is_ordered = definition is None or group.action in definition.in_order
         room = (1 if is_ordered else TAKEN_MAX) - sum(len(backlog.taken) for backlog in backlogs)
         if room > 0 and (consumers := self._consumers(group)):
@@ -265,9 +266,9 @@ class DurableMessages:
         return True
 
     def started(self, task_list: TaskList, task: ScheduledCall) -> Mapping[str, str]:
-        """Chooses a host for a message, if its group's hosts share the messages.
+        """Chooses a host for a message, if its consumer group load-balances messages over several hosts.
 
-        Returns metadata that routes it there.
+        Returns the metadata that routes the message to that host, or an empty mapping.
         """
         balancer = self._balancers.get(Group(task_list.actor, task_list.action))
         consumer = None if balancer is None else balancer.assign(now_ns=self._kernel.now_ns)
@@ -277,7 +278,7 @@ class DurableMessages:
         return consumer.metadata
 
     def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
-        """Frees the capacity that an attempt used at its host, if the group's hosts share the messages."""
+        """Records that a delivery has ended, so that the host that `started` chose may get another message."""
         if (consumer := self._assigned.pop(task.key, None)) is not None:
             group = Group(task_list.actor, task_list.action)
             has_answered = failure is None or failure.code is ErrorCode.HANDLER_ERROR
@@ -292,7 +293,7 @@ class DurableMessages:
             self._ready[self._current[backlog.group]] = None
 
     def is_open(self, task: ScheduledCall) -> bool:
-        """Whether a message is still stored in its block at this node."""
+        """Whether a message is still stored at this node."""
         assert task.removal is not None
         block, (removal,) = task.removal
         view = self._replica.read(block)
@@ -312,7 +313,7 @@ class DurableMessages:
         ]
 
     def lags(self) -> list[Lag]:
-        """Returns how many messages wait for each consumer group. Complexity: O(groups + blocks)."""
+        """Returns how many messages wait for each consumer group, and since when. Sorts the entries that store them."""
         return [
             Lag(
                 actor, ", ".join(self._channels.topics_of(Group(actor, action))), count, oldest_ms, self._problem(actor)
@@ -324,7 +325,7 @@ class DurableMessages:
         return "" if self.has_host(actor) else "no host or reader is connected"
 
     def keys(self, most: int) -> list[tuple[int, EntryKey]]:
-        """Returns the times and keys of the oldest messages. Complexity: O(blocks + most)."""
+        """Returns the publish times and keys of the `most` oldest messages. Sorts all entries that store messages."""
         found: list[tuple[int, EntryKey]] = []
         blocks = [
             (size[0], block, each.group) for each in self._backlogs.values() for block, size in each.blocks.items()
@@ -337,7 +338,7 @@ class DurableMessages:
         return found[:most]
 
     def find(self, key: EntryKey) -> ScheduledCall | None:
-        """Returns the task of a message, or None if the message was removed."""
+        """Returns the message with this key as a call to its subscriber, or None if the message was removed."""
         block, name = block_of(key)
         backlog = self._backlog_of(block)
         for element in () if backlog is None else backlog.elements(block):
@@ -351,7 +352,7 @@ class DurableMessages:
 
 
 def _first(backlogs: Iterable[Backlog]) -> tuple[Backlog, Stored] | None:
-    """Returns the available message with the lowest position, and its backlog."""
+    """Returns the earliest message that these backlogs can deliver, with its backlog; None if there is none."""
     first: tuple[Backlog, Stored] | None = None
     for backlog in backlogs:
         stored = backlog.peek()

@@ -8,7 +8,7 @@ from crdtmesh.runtime.state.durable_calls import ANSWERS, CallDetails, CallKind
 
 
 def task_of(group: Group, block: EntryKey, element: bytes) -> ScheduledCall | None:
-    """Converts a stored message (`element` of `block`) into a task for a consumer group; None if it is malformed."""
+    """Decodes a message (`element` of the entry `block`) into a call to its subscriber; None if it is malformed."""
     message = message_in(element)
     if message is None:
         return None
