@@ -19,7 +19,7 @@ from gossip.versions import are_compatible, are_sane
 
 
 class Admission:
-    """The checks that every claim passes before the rules see it.
+    """Checks a peer's claim about a member (alive, suspect or dead) before it is applied to the member table.
 
     Args:
         kernel: shared state; refusals are reported through it.
@@ -66,7 +66,7 @@ class Admission:
             kernel.send(known.endpoint, [encode(claim)])
 
     def allows_accusation(self, claim: Suspect | Dead, known: Member, source: Endpoint) -> bool:
-        """Whether the incarnation of an accusation is plausible."""
+        """Whether the incarnation in a suspect or dead message is plausible."""
         limit = INCARNATION_CLAIM_MAX if known.name == self._kernel.name else self._limit(known)
         return self._is_plausible(claim.incarnation, limit, source)
 

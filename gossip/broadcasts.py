@@ -102,7 +102,7 @@ class BroadcastQueue:
         return [item.message for item in picked]
 
     def take_finished(self) -> list[Ticket]:
-        """Tickets finished since the last call."""
+        """Returns the tickets of the messages that have left the queue since the last call."""
         finished, self._finished = self._finished, []
         return finished
 

@@ -1,4 +1,4 @@
-"""The states of a member as a diagram, drawn from the table that the machine runs.
+"""The states of a member as a diagram, drawn from the transition table that SWIM's rules use.
 
 python -m gossip.diagram
 """

@@ -30,7 +30,7 @@ class Disseminator:
         self._to_the_dead_ns = to_ns(kernel.config.gossip_to_the_dead_s)
 
     def spread(self, claim: Alive | Suspect | Dead) -> Ticket:
-        """Queues a claim for gossip, replacing any queued claim about the same node."""
+        """Queues a membership update for gossip, replacing any queued update about the same node."""
         self.wake()
         return self._kernel.updates.put(encode(claim), key=claim.node)
 

@@ -65,7 +65,7 @@ class CoreDriver(Generic[Out, Event]):
         return self._clock()
 
     def flush(self) -> None:
-        """Carries out the directives of the core, and arms the timer for its next deadline.
+        """Carries out the core's requests for I/O, and arms the timer for its next deadline.
 
         A call from within a directive or an event handler returns immediately, because the outer flush repeats until
         nothing is left.

@@ -47,7 +47,7 @@ TimerKey = tuple[TimerKind, Hashable]
 
 
 class Kernel:
-    """Shared state of one node's machine.
+    """State that the parts of one node's SWIM state machine share.
 
     Args:
         rng: the source of all random choices.

@@ -1,4 +1,4 @@
-"""Outputs of the membership machine: directives for its driver, and events for its user.
+"""Outputs of the SWIM state machine: directives (requests for I/O) for its driver, and events for its user.
 
 The driver executes directives in order. The state machine assigns stream ids and never reuses them.
 """

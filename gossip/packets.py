@@ -92,7 +92,7 @@ def add_crc(message: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PacketLayers:
-    """Applies and removes the layers for one node.
+    """Applies and removes a datagram's layers: compound, compression, checksum, encryption and label.
 
     `entropy(n)` gives n bytes for nonces: `secrets.token_bytes` in production, a seeded source in simulation.
     """

@@ -181,7 +181,7 @@ class Prober:
         self._kernel.send_direct(relay.requester, Ack(relay.sequence))
 
     def on_nack(self, nack: Nack) -> None:
-        """Records that a helper is responsive but could not reach the target either."""
+        """Records that a member asked for an indirect ping is responsive but could not reach the target either."""
         current = self._round
         if current is not None and nack.sequence == current.sequence:
             current.nacks_received = min(current.nacks_received + 1, current.nacks_expected)

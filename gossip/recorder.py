@@ -1,4 +1,4 @@
-"""Counters, metrics and logs of an agent, made from the events of its machine."""
+"""Counters, metrics and logs of an agent, made from the events of its SWIM state machine."""
 
 import collections
 import logging

@@ -31,7 +31,7 @@ from gossip.versions import are_compatible, completed
 
 
 class Claim(enum.Enum):
-    """The claims about a member."""
+    """What a gossip message can claim about a member's state."""
 
     ALIVE = enum.auto()
     SUSPECT = enum.auto()

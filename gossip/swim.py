@@ -66,7 +66,7 @@ from gossip.rules import Rules
 
 
 class Swim:
-    """The membership machine.
+    """The SWIM state machine of one node.
 
     Time only comes in as `now_ns`, which must not go backwards. Nothing that a peer sends makes a method raise.
 
@@ -201,7 +201,7 @@ class Swim:
         return self._timers.next_due_ns()
 
     def take_outgoing(self) -> list[Outgoing]:
-        """Directives since the last call, in order."""
+        """Returns and clears the pending requests for I/O, in order."""
         outgoing, self._kernel.outgoing = self._kernel.outgoing, []
         return outgoing
 

@@ -104,7 +104,7 @@ class Descendants:
             self._known_max = len(self._known) + _KNOWN_MAX
 
     def find(self) -> list[int]:
-        """Returns the ids of those that run now. They stay included, even if they lose their parent."""
+        """Returns the ids of the running descendants. They stay included, even if they lose their parent."""
         running = {pid: status for pid in _pids() if pid not in self._excluded and (status := _status(pid))}
         found = [pid for pid, status in running.items() if self._matches(pid, *status)]
         by_parent: dict[int, list[int]] = {}
@@ -154,7 +154,7 @@ def new_marker(prefix: str) -> str:
 
 
 def guard_command(marker: str, *, grace_s: float, parent: int = NOBODY, session: int = NOBODY) -> list[str]:
-    """Returns the command line of a guard. The arguments are those of `Descendants` and its `end`."""
+    """Returns the command line of a guard: a process that ends its starter's `Descendants` when the starter ends."""
     flags = ["-I", "-S"] if sys.platform == "linux" else ["-P"]  # psutil must be importable
     return [sys.executable, *flags, __file__, marker, str(parent), str(session), str(grace_s)]
 

@@ -33,14 +33,14 @@ LogLevel = Literal["debug", "info", "warning", "error"]
 
 V = TypeVar("V")
 
-# The same limit as for replication's key rules.
+# Maximum length of a key pattern in a rule such as `ttl`. Replication has the same limit.
 PATTERN_CHARS_MAX: Final = 256
 
 EXPECTED_NODES_MAX: Final = 9_999  # memberlist is used with up to a few thousand members
 
 COUNT_MAX: Final = 100_000_000  # more than a Python process can hold
 
-# More than a node can serve.
+# Upper bound of the API rate limit; more than a node can serve.
 API_RATE_MAX: Final = 1_000_000
 
 # At this interval, six hops in a mesh of 15 nodes take six minutes, and lost updates are repaired equally late.
@@ -53,7 +53,7 @@ DOCUMENT_MB_MAX: Final = 64
 
 ENVIRONMENT_PREFIX: Final = "CRDTMESH_"
 
-# Each name costs one lookup per round. The membership layer has the same limit.
+# Each DNS name costs one lookup per discovery round. The membership layer has the same limit.
 DNS_NAMES_MAX: Final = 32
 
 PORTS: Final = ("gossip_port", "link_port", "grpc_port", "http_port", "join_port")

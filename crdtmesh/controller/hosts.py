@@ -22,7 +22,7 @@ def system_of(resource: Json) -> str:
 
 @dataclass(slots=True)
 class Host:
-    """One host during one pass.
+    """The state of one `ActorHost` during one reconciliation pass.
 
     Attributes:
         resource: None if only its StatefulSet or its voters' volumes are left.
@@ -46,7 +46,7 @@ class Host:
 
     @property
     def size(self) -> HostSize:
-        """Its size for `scaling`."""
+        """The host's wanted and current number of pods, as input for `scaling`."""
         current = 0 if self.stateful_set is None else self.stateful_set["spec"]["replicas"]
         if self.spec is not None:
             return HostSize(self.name, self.spec.replicas, current)
@@ -97,7 +97,7 @@ class HostWriter:
                     await managed.remove(self._api, kind, host.system, host.name)
             host.stateful_set = await managed.write(self._api, stateful_set, await self._live(stateful_set, host))
         elif host.stateful_set is None:
-            # The host is gone, but its volumes hold voters. Bare nodes run on them until their successors have joined.
+            # The host is gone, but its volumes hold voters. Run their nodes without an application until replaced.
             bare = ActorHost(name=host.name, system=host.system, container={}, is_embedded=True)
             host.stateful_set = await managed.ensure(self._api, self._objects(bare, replicas)[0])
         elif not host.is_wanted and replicas != host.size.current:

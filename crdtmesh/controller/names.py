@@ -69,7 +69,7 @@ def service_account(system: str) -> str:
 
 
 def voters_config(system: str) -> str:
-    """Returns the name of the ConfigMap that holds the voter plan."""
+    """Returns the name of the ConfigMap that holds the voter plan (which pods vote)."""
     return f"{system}-voters"
 
 

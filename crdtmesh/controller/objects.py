@@ -106,7 +106,7 @@ def autoscaled_replicas(scale: Json | None) -> int | None:
 
 
 def voters_config(system: str, plan: VoterPlan) -> Json:
-    """Returns the ConfigMap that stores a voter plan."""
+    """Returns the ConfigMap that stores a voter plan (which pods vote)."""
     data = {"voters": " ".join(plan.voters), "sole": plan.sole, "retiring": plan.retiring}
     return _object("v1", "ConfigMap", names.voters_config(system), system, data=data)
 

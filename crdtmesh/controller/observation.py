@@ -37,7 +37,7 @@ def node_status(pod: Json) -> Json:
 
 
 def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *, now: dt.datetime) -> Pod:
-    """Returns a pod as `scaling` sees it."""
+    """Converts a Kubernetes pod to the `Pod` that scaling decisions use."""
     metadata, ready = pod["metadata"], _condition(pod, "Ready")
     is_ready = ready.get("status") == "True"
     since = time_in(ready.get("lastTransitionTime") or metadata["creationTimestamp"])

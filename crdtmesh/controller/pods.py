@@ -28,7 +28,7 @@ _RESTRICTED: Final = {"allowPrivilegeEscalation": False, "capabilities": {"drop"
 _NODE_RESOURCES: Final = {"requests": {"cpu": "100m", "memory": "128Mi"}}
 # An autoscaler computes utilization only if every container has a request.
 _APPLICATION_RESOURCES: Final = {"requests": {"cpu": "100m"}}
-# `crdtmesh controller node` derives these from the voter plan.
+# `crdtmesh controller node` derives these from the voter plan (which pods vote).
 _DERIVED_VARIABLES: Final = ("CRDTMESH_VOTES", "CRDTMESH_EXPECTED_NODES")
 
 

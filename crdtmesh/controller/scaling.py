@@ -31,7 +31,7 @@ LOST_AFTER_S: Final = 300.0
 
 
 class VoterPlan(NamedTuple):
-    """The controller's stored intent.
+    """Which pods should vote. The controller stores this plan in a ConfigMap, which a node reads when it starts.
 
     Attributes:
         voters: the pods whose nodes start with `votes = true`.
@@ -44,7 +44,7 @@ class VoterPlan(NamedTuple):
     retiring: str = ""
 
     def expected_nodes(self, pod: str) -> int:
-        """Returns the setting for a pod's node. Only the sole voter may be a majority alone.
+        """Returns the `expected_nodes` setting for a pod's node. Only the sole voter may be a majority alone.
 
         Any other node could be new and unable to reach the mesh, and must then not decide anything by itself.
         """
@@ -139,7 +139,7 @@ class Decision(NamedTuple):
 
 
 def choose_voters(hosts: Sequence[HostSize], current: Sequence[str] = ()) -> list[str]:
-    """Returns the pods that should vote: current voters that stay, then the lowest ordinals, which go last."""
+    """Returns the pods that should vote: current voters that stay, then the lowest ordinals (scaled down last)."""
     wanted = _wanted_pods(hosts)
     others = _wanted_pods([host for host in hosts if not host.is_frozen])
     return list(dict.fromkeys([*(name for name in current if name in wanted), *others]))[:VOTERS]

@@ -38,7 +38,7 @@ HEALTH_PORT: Final = 8080
 
 
 class Worker:
-    """Runs passes, one at a time: after each `wake`, and periodically.
+    """Runs reconciliation passes, one at a time: after each `wake`, and periodically.
 
     Args:
         run: makes one pass, and returns True if there is nothing left to wait for.
@@ -50,11 +50,11 @@ class Worker:
         self._woken = asyncio.Event()
 
     def wake(self) -> None:
-        """Requests a pass."""
+        """Requests a reconciliation pass."""
         self._woken.set()
 
     async def work(self, is_needed: Callable[[], bool] = lambda: True) -> None:
-        """Makes passes until it is cancelled, or until it is finished and no longer needed."""
+        """Runs reconciliation passes until it is cancelled, or until it is finished and no longer needed."""
         poll_s = POLL_S
         while True:
             await asyncio.sleep(DEBOUNCE_S)
@@ -112,7 +112,7 @@ class Controller:
         self._workers[system].wake()
 
     def stop(self) -> None:
-        """Cancels all workers. A pass may be interrupted at any point."""
+        """Cancels all workers. A reconciliation pass may be interrupted at any point."""
         for task in self._running:
             task.cancel()
 

@@ -1,4 +1,4 @@
-"""Prepares the start of a node in a pod: turns the voter plan into this node's settings."""
+"""Prepares the start of a node in a pod: turns the voter plan (which pods vote) into this node's settings."""
 
 from __future__ import annotations
 

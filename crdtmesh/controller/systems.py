@@ -28,7 +28,7 @@ UNREACHABLE_AFTER: Final = dt.timedelta(seconds=60)
 
 
 class SystemPass:
-    """One pass.
+    """One reconciliation pass over an `ActorSystem` and its hosts.
 
     Args:
         name: of the system, unchecked.

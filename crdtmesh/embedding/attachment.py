@@ -31,7 +31,7 @@ START_TIMEOUT_S: Final = 60.0
 """A loaded machine imports everything in a few seconds; a large state takes more to load."""
 
 _PERIOD_S: Final = 0.05
-# Polling interval for a node of `crdtmesh up`, which has no users' socket whose closing would signal its exit.
+# Polling interval for a node of `crdtmesh up`. Only an embedded node signals its exit, by closing a socket.
 _POLL_S: Final = 0.5
 # Pause after a failed restart, before the next attempt.
 _RETRY_S: Final = 1.0
@@ -172,7 +172,7 @@ class Attachment:
         return True
 
     def _connect(self, deadline: float) -> Hello | None:
-        """Connects to the running node as a user. Returns None if no node listens on the users' socket."""
+        """Connects to the socket by which an embedded node counts the processes using it; None if no node listens."""
         while time.monotonic() < deadline:
             connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             try:

@@ -36,7 +36,7 @@ _WAIT_PERIOD_S: Final = 0.1
 
 
 class Users:
-    """Counts the users of a node, and asks the node to stop when it has had none for `IDLE_S`."""
+    """Counts the processes that use an embedded node, and asks the node to stop when it has had none for `IDLE_S`."""
 
     def __init__(self, node: Node, folder: str) -> None:
         self._node = node

@@ -103,7 +103,7 @@ class ReceiveWindow:
         self._owed_bytes = 0
 
     def receive(self, payloads: list[bytes]) -> int:
-        """Charges received messages to the window, and returns their cost.
+        """Charges received messages to the window, and returns their cost (their bytes plus a fixed overhead each).
 
         Raises:
             RemoteProtocolError: the peer had no credit left for the last message.

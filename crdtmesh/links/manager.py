@@ -235,7 +235,7 @@ class LinkManager:
             connection.session.refuse(refusal)
 
     def hello_received(self, connection: Connection, peer: LinkIdentity) -> None:
-        """Admits, parks or refuses an accepted connection that sent a valid hello."""
+        """Admits or refuses an accepted connection that sent a valid hello, or parks it to decide later."""
         if connection.session.is_closed:  # a frame after the hello closed it
             return
         if self._is_unproven(connection, peer):

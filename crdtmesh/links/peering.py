@@ -53,7 +53,7 @@ def judge_inbound(*, is_lower: bool, is_known_start: bool, has_crossed: bool | N
         return Verdict.PARK
     if has_crossed is None:
         return Verdict.PARK if is_lower and is_dialling else Verdict.ADMIT
-    # Parking a crossed dial is enough, because the peer drops it when it receives ours.
+    # If both nodes dialled at once, the peer's connection can wait, because the peer drops it when it receives ours.
     return Verdict.PARK if is_lower and has_crossed else Verdict.REPLACE
 
 

@@ -121,7 +121,7 @@ class LinkSession:
             SendQueue(channel, limits.get(channel, options.queue_size_bytes_max)) for channel in Channel
         )
         self._windows = tuple(ReceiveWindow(channel, options.window_size_bytes) for channel in Channel)
-        self._untaken = [0, 0, 0, 0]  # by channel, the cost of the messages in `_events`
+        self._untaken = [0, 0, 0, 0]  # by channel, the flow-control bytes of the messages in `_events`
         self._held: dict[Channel, list[list[bytes]]] = {}  # bounded by the windows
         self._held_cost = [0, 0, 0, 0]
         self.heard_ns = now_ns
@@ -259,7 +259,7 @@ class LinkSession:
         return False
 
     def queued_bytes(self, channel: Channel) -> int:
-        """Cost of the messages that wait on a channel: their lengths, and 64 bytes for each."""
+        """Flow-control bytes of the messages that wait on a channel: their lengths, and 64 bytes for each."""
         return self._queues[channel].size_bytes
 
     def hold(self, channel: Channel) -> None:

@@ -30,7 +30,7 @@ COMMIT_INTERVAL_S: Final = 0.1
 LOOK_INTERVAL_S: Final = 5.0
 """Polling interval for new actors, for the list of calls, and for new next characters of a prefix that was split."""
 
-# If a watch on fewer entries than this is rejected, it has hit another limit, so splitting would not help.
+# A watch that is rejected as too large is split by key prefix. Below this many entries, it has hit another limit.
 _SPLIT_MIN: Final = 1_000
 
 # The data type of opaque states. Only actors with an opaque state have a history.
@@ -93,7 +93,7 @@ class Mirror:
         self._prefix = prefix
         self.tables = tables
         self._decoded = decoded
-        # The entries that each part has reported, and whether each is stored in the table of a named actor.
+        # By watched prefix or key: the entries reported, and whether each is stored in the table of a named actor.
         self._shown: dict[_Part, dict[Entry, bool]] = {}
         self._awaited: set[_Part] = set()
         self._actors: set[str] = set()
@@ -180,7 +180,7 @@ class Mirror:
     # --- parts
 
     def _begin(self, part: _Part, shown: dict[Entry, bool], *, is_all: bool = False) -> None:
-        """Starts watching a part. `shown` holds its entries that are already in the tables.
+        """Starts watching a part (a key prefix or one key). `shown` holds its entries that are already in the tables.
 
         With `is_all`, the part has all entries of a prefix that was too large, so it is split without trying a watch.
         """

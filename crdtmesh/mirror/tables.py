@@ -57,7 +57,7 @@ _SHAPES_MAX: Final = 100
 
 _OWN: Final = "/* crdtmesh mirror */"
 
-# The definitions of earlier versions, which wrote no comment.
+# Recognizes mirror tables of earlier versions, which did not mark their tables with an SQL comment.
 _OWN_BEFORE: Final = re.compile(
     r'CREATE TABLE (?:".*" \(name TEXT NOT NULL, .*PRIMARY KEY \(name(?:, type)?\)\)'
     r"|events \(\s+name TEXT NOT NULL, template .*|calls \(\s+id TEXT PRIMARY KEY, kind .*)",
@@ -112,7 +112,7 @@ class Tables:
             database.execute(f"CREATE TABLE IF NOT EXISTS {name} ({_OWN}{JOURNALS[name]})")
 
     def _empty(self) -> set[str]:
-        """Removes the rows of an earlier run. Returns the names of the readers' objects."""
+        """Removes the rows of an earlier run. Returns the names of all schema objects but the mirror's tables."""
         schema = self._database.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema").fetchall()
         tables = {name: sql for kind, name, _, sql in schema if kind == "table"}
         own = {name for name, sql in tables.items() if _OWN in sql or _OWN_BEFORE.fullmatch(sql)}
@@ -162,14 +162,14 @@ class Tables:
         table.remove(key)
 
     def add(self, journal: str, rows: Sequence[Sequence[Any]]) -> None:
-        """Adds rows to one of the `journals`, replacing those with the same key."""
+        """Adds rows to the `events` or `calls` table, replacing those with the same key."""
         self.begin()
         places = ", ".join("?" * len(rows[0]))
         cells = [[*map(scalar_cell, row)] for row in rows]
         self._database.executemany(f"REPLACE INTO {journal} VALUES ({places})", cells)  # noqa: S608
 
     def replace(self, journal: str, rows: Sequence[Sequence[Any]]) -> None:
-        """Replaces all rows of one of the `journals`."""
+        """Replaces all rows of the `events` or `calls` table."""
         self.begin()
         self._database.execute(f"DELETE FROM {journal}")  # noqa: S608
         if rows:

@@ -231,7 +231,7 @@ class RepeatFilter:
         now = self._clock()
         if now - self._said.get(what, -SAID_AGAIN_S) < SAID_AGAIN_S:
             return False
-        if len(self._said) >= SAID_MAX:  # peers choose some of the messages
+        if len(self._said) >= SAID_MAX:  # bounded, because peers choose some of the messages
             self._said.clear()
         self._said[what] = now
         return True

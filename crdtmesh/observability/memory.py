@@ -15,7 +15,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 1.0
 
-# The rest is left for the page cache, the actor host and other processes.
+# The node's default share of the available memory. The rest is for the page cache, the actor host and other processes.
 DEFAULT_SHARE: Final = 0.5
 
 

@@ -104,7 +104,7 @@ class Backend(Protocol):
         ...
 
     def count_outside(self, checksums: Checksums) -> int:
-        """Counts the rows whose checksum is outside the range."""
+        """Counts the rows to re-encrypt: those whose checksum column, which names a row's key, is outside the range."""
         ...
 
     def rows_outside(self, table: Table, checksums: Checksums, after: Any) -> list[Row]:

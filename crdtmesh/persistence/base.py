@@ -36,7 +36,7 @@ class StateRecord(NamedTuple):
 
 
 class TrimLog(NamedTuple):
-    """Deletes the `rows` oldest log rows. It never deletes rows that its own group appends."""
+    """Deletes the `rows` oldest log rows. It never deletes rows that its own commit group appends."""
 
     rows: int
 
@@ -147,7 +147,7 @@ class Store(Protocol):
         ...
 
     def write(self, seq: int, records: Sequence[Record]) -> None:
-        """Queues a group and returns at once. `seq` increases by one with every group.
+        """Queues a commit group and returns at once. `seq` increases by one with every group.
 
         The store calls its `Completion` in order, on a thread of its choice. After a failure no further group is
         written, and each is completed with the error.
@@ -161,7 +161,7 @@ class Store(Protocol):
 
 @dataclass(slots=True)
 class StoreImage:
-    """The contents of a disk after the groups applied so far. It is the reference for the semantics of records.
+    """The contents of a disk after the commit groups applied so far. It is the reference for the semantics of records.
 
     Attributes:
         log: the log rows, oldest first.
@@ -171,7 +171,7 @@ class StoreImage:
     log: list[bytes] = field(default_factory=list)
 
     def apply(self, records: Iterable[Record]) -> None:
-        """Applies one group. Complexity: O(records), and O(log) when it trims."""
+        """Applies one commit group. Complexity: O(records), and O(log) when it trims."""
         length = len(self.log)
         for record in records:
             if isinstance(record, LogRecord):

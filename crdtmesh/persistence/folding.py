@@ -29,7 +29,7 @@ class Folder:
         self._format = format_version
 
     def fold(self, groups: Iterable[Sequence[Record | FileRecord]]) -> Transaction:
-        """Returns a transaction with the effect of these groups."""
+        """Returns a transaction with the effect of these commit groups."""
         first_before, first_new = self._log_first, self._log_next
         log: list[bytes] = []
         state: dict[bytes, bytes | None] = {}

@@ -17,7 +17,7 @@ class MemoryDisk:
 
 
 class MemoryStore:
-    """Keeps groups on a `MemoryDisk`. The completion is called inside `write`, before it returns."""
+    """Keeps commit groups on a `MemoryDisk`. The completion callback is called inside `write`, before it returns."""
 
     def __init__(self, *, node: str, cluster: str, completion: Completion, disk: MemoryDisk | None = None) -> None:
         self._node = node

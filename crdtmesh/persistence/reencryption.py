@@ -22,7 +22,7 @@ ERASE_RETRY_S: Final = 10.0
 
 
 class Reencryption:
-    """One pass, driven by the writer thread. Other threads may read the attributes.
+    """One re-encryption of all rows, driven by the store's writer thread. Other threads may read the attributes.
 
     Attributes:
         rows_total: rows that had to be rewritten when the pass began; 0 until they are counted.
@@ -43,7 +43,7 @@ class Reencryption:
         self.due_s = 0.0
 
     def next_transaction(self) -> Transaction | None:
-        """Returns the next slice to commit, or the shortened key list at the end; None if there is nothing to commit.
+        """Returns the next re-encrypted rows to commit, or at the end the key list without old keys; otherwise None.
 
         Raises:
             StoreUnreachable: the call may be repeated.

@@ -70,7 +70,7 @@ class RowCodec:
 
     @property
     def checksums(self) -> Checksums:
-        """The range of checksums of rows that the current key has encrypted."""
+        """The range of the checksum column, which holds a key's id, in rows that the current key has encrypted."""
         highest = -1 - (int(self.key_id, 16) << _SALT_BITS)
         return highest - (1 << _SALT_BITS) + 1, highest
 

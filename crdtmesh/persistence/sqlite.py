@@ -56,7 +56,7 @@ _LOG_ROWS_AT_ONCE: Final = 64
 # such as a backup makes it grow, and the file would keep that size.
 LOG_FILE_BYTES_KEPT: Final = 16 * 1024 * 1024
 
-# Bounds of one re-encryption slice, which delays the next commit while it runs.
+# Bounds of one re-encryption transaction, which delays the next commit while it runs.
 _SLICE_ROWS: Final = 1_024
 _SLICE_BYTES: Final = 4 << 20
 

@@ -47,7 +47,7 @@ FILE_PATIENCE_S: Final = 5.0
 
 
 class _Job(NamedTuple):
-    """Work for the writer thread: a group of the node (with a `seq`), a file, or new keys."""
+    """Work for the writer thread: a commit group (with a `seq`), a file, or new keys."""
 
     seq: int | None
     records: Sequence[Record | FileRecord]
@@ -86,7 +86,7 @@ class ThreadedStore:
         self._queue: SimpleQueue[_Job | None] = SimpleQueue()  # None ends the thread
         self._thread: threading.Thread | None = None
         self._files: dict[bytes, bytes] = {}
-        # Jobs that were taken from the queue during an outage, to measure them.
+        # Jobs that were taken from the queue during a database outage, in order to count their bytes.
         self._backlog: list[_Job | None] = []
         self._backlog_bytes = 0
         self._answered_s = 0.0
@@ -114,7 +114,7 @@ class ThreadedStore:
             self._folder = Folder(self._codec, self._backend.log_ids(), meta.format_version)
             self.disk_id, self.key_ids = meta.disk_id, key_ids_in(meta.encryption)
             if meta.is_fresh and self._codec.key_id != PLAIN:
-                self.key_ids = []  # it has no plain rows
+                self.key_ids = []  # a new encrypted store has no unencrypted rows
             elif not meta.is_fresh:
                 self._read_files()
             if meta.is_set_back:
@@ -165,7 +165,7 @@ class ThreadedStore:
         self._queue.put(_Job(None, ()))
 
     def write(self, seq: int, records: Sequence[Record]) -> None:
-        """Queues a group for the writer thread; see `Store.write`."""
+        """Queues a commit group for the writer thread; see `Store.write`."""
         if not self._is_open:
             raise StoreFailed("the store is not open; open it before writing")
         self._queue.put(_Job(seq, records))
@@ -269,7 +269,7 @@ class ThreadedStore:
             self._commit(self._folder.fold(groups))
 
     def _announce_key(self) -> None:
-        """Puts the current key first in the store's key list, and starts a pass if the list has other entries."""
+        """Puts the current key first in the store's key list, and starts re-encryption if it has other entries."""
         codec = self._codec
         if self.key_ids[:1] != [codec.key_id]:
             announcement = self._folder.fold([[RequireFormat(FORMAT_ENCRYPTED)]])
@@ -285,7 +285,7 @@ class ThreadedStore:
             transaction = self._retried(running.next_transaction)
             if transaction is not None:
                 self._commit(transaction)
-                # The pass pauses as long as it has worked, which leaves half of the time to the node's writes.
+                # Re-encryption pauses as long as it has worked, which leaves half of the time to the node's writes.
                 running.due_s = 2 * time.monotonic() - began_s
                 if transaction.encryption:
                     self.reencryption = None

@@ -1,4 +1,4 @@
-"""Records the causal order of a world's events, so that replicas can be compared with a specification.
+"""Records the causal order of a test `World`'s events, so that replicas can be compared with a specification.
 
 A history is a set of events that is closed under happened-before; each event lists the events that it had seen. A
 specification maps a history to the expected value, without using dots, contexts or stores. Deltas may be reordered,

@@ -1,4 +1,4 @@
-"""The laws of a data type, each as a function that asserts it for given states of a world.
+"""The laws of a data type, each as a function that asserts it for given states of a test `World`.
 
 Source: Almeida, Shoker, Baquero 2018; decomposition and difference: Enes et al., ICDE 2019.
 """

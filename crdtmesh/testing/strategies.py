@@ -36,7 +36,7 @@ def worlds(
     min_steps: int = 4,
     max_steps: int = 16,
 ) -> World:
-    """A reachable world of a type."""
+    """Three replicas of a data type after a random sequence of operations and exchanges."""
     world = World(data_type)
     for step in draw(st.lists(steps(operations), min_size=min_steps, max_size=max_steps)):
         world.take(step)

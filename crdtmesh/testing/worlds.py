@@ -20,7 +20,7 @@ REPLICA_IDS: Final = tuple(bytes([byte]) * 16 for byte in (7, 200, 42))
 
 @dataclass(frozen=True)
 class Step:
-    """One step of a world.
+    """One step of a test `World`: an operation at a replica, or the arrival of a delta or a state.
 
     Attributes:
         at: the index of the replica that acts.

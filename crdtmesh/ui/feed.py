@@ -151,7 +151,7 @@ async def _follow(name: str, source: Source, system: str, token: str, queue: Que
                     token = event.token
                     told = views.event(event)
                     if event.change is not None and event.value is None:
-                        # The first changes after a token have only a difference, and the reader may lack the base.
+                        # The first changes after a resume token carry no full value, and the reader may lack it.
                         entry = await StateClient(source.unary).get(system, event.key, event.type_name)
                         told["value"] = None if entry is None else plain_json(entry.value)
                     await queue.put(("state", {"node": name, "in": system, **told}, token))

@@ -17,8 +17,8 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2
 T = TypeVar("T")
 Address = TypeVar("Address", bound="tuple[str, str, str]")
 
-# More handles would lengthen the varints, which costs more than binding names again. 65,535 addresses of 300 bytes take
-# 20 MB per stream.
+# Handles are the numbers that replace names on a stream. More would lengthen the varints, which costs more than sending
+# names again. 65,535 addresses of 300 bytes take 20 MB per stream.
 HANDLES_MAX: Final = 65_535
 NAMES_SIZE_CHARS_MAX: Final = 32 * 1024 * 1024
 
@@ -119,7 +119,7 @@ class BoundNames(Generic[Address]):
         self.type_urls: dict[int, str] = {0: ""}
 
     def bind(self, bindings: Iterable[actors_pb2.Binding]) -> None:
-        """Records new bindings.
+        """Records the names that the other end has newly assigned to numbers.
 
         Raises:
             MalformedBatch: a handle is out of range or names nothing, or there are too many names.
@@ -144,7 +144,7 @@ class BoundNames(Generic[Address]):
 
 
 def check_handle(handle: int) -> None:
-    """Checks that a handle is in range.
+    """Checks that a handle (the number that replaces a name on a stream) is in range.
 
     Raises:
         MalformedBatch: the handle is out of range.

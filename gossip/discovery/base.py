@@ -1,4 +1,4 @@
-"""The discovery interface: an announcement goes in, candidates come out.
+"""The discovery interface: publishes this node, and reports candidates (addresses that may be nodes).
 
 Discovery yields *candidates*: endpoints where a node of the cluster may be listening. Any host on the local network can
 forge them, so a candidate is not trusted, and gets only a bounded number of contact attempts.

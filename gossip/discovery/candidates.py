@@ -1,4 +1,4 @@
-"""Limits and back-off for candidates: which to contact and how often, given that announcements may be forged.
+"""Limits and back-off for discovered addresses: which to contact and how often, since announcements may be forged.
 
 This module does no I/O; the agent drives it.
 """

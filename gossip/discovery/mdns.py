@@ -178,7 +178,7 @@ class MdnsDiscovery:
             self._look_up(zeroconf)
 
     def _look_up(self, zeroconf: "Zeroconf") -> None:
-        """Starts lookups for the names that wait, up to the limit."""
+        """Starts resolving the queued mDNS service names, at most `RESOLVING_MAX` at a time."""
         while self._waiting and len(self._lookups) < RESOLVING_MAX and self._zeroconf is not None:
             name = next(iter(self._waiting))
             del self._waiting[name]

@@ -145,7 +145,7 @@ class Automaton:
         return False
 
     def _advance(self, reached: frozenset[int], before: str, after: str) -> tuple[frozenset[int], int]:
-        """Returns the states after the next character, or only the final state, and the number of states visited."""
+        """Returns the states after the next character (only `FOUND` on a match), and the number of states visited."""
         waiting = [*reached, self.start]
         seen: set[int] = set()
         following: set[int] = set()

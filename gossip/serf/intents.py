@@ -1,4 +1,4 @@
-"""Member status in the Serf layer: alive, leaving, left or failed, decided by intents.
+"""Member status in the Serf layer: alive, leaving, left or failed, decided by intents (join and leave announcements).
 
 SWIM reports that a member is gone. The member counts as having *left* only if a leave intent arrived first. Intents
 carry a time of the member clock, and the later intent wins. An intent for a member that is not known yet is buffered
@@ -55,7 +55,7 @@ class MemberStatuses:
         return None if entry is None else entry.status
 
     def times(self) -> dict[NodeName, int]:
-        """The time of the last intent of each member."""
+        """The Lamport time of each member's last join or leave intent."""
         return {name: entry.time for name, entry in self._statuses.items()}
 
     def left(self) -> tuple[NodeName, ...]:
@@ -84,7 +84,7 @@ class MemberStatuses:
             entry.status = Status.LEFT if entry.status is Status.LEAVING else Status.FAILED
 
     def on_intent(self, intent: Intent, *, now_ns: int) -> bool:
-        """Applies an intent about another node. Returns True if it is new and should be rebroadcast."""
+        """Applies a join or leave intent about another node. Returns True if it is new and should be rebroadcast."""
         self._clock.witness(intent.time)
         entry = self._statuses.get(intent.node)
         if entry is None:

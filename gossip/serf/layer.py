@@ -180,7 +180,7 @@ class Serf:
         return min(deadlines, default=None)
 
     def take_outgoing(self) -> list[Outgoing]:
-        """Directives since the last call, in order."""
+        """Returns and clears the pending requests for I/O, in order."""
         return self._swim.take_outgoing()
 
     def take_events(self) -> list[Event]:
@@ -452,7 +452,7 @@ class Serf:
             self._events.append(UserState(state.extra))
 
     def _set_clocks(self, state: State, *, is_join: bool) -> bool:
-        """Moves our clocks past those of a peer; false if they are implausible.
+        """Advances our Lamport clocks past those of a peer. Returns False if the peer's times are implausible.
 
         The first member that this node joined sets the clocks, however far ahead it is. After that, a peer may advance
         them by at most `TIME_JUMP_MAX`. Events from before this node joined are ignored.

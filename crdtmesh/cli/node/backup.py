@@ -41,7 +41,7 @@ def command(backup: Path, output: str, **options: object) -> None:
     else:
         source = sql_options(config, url, keys)
         if config.store_claim and (note := DatabaseNote.read(config.data_path)) is not None:
-            source = dataclasses.replace(source, node=note.node)  # the node took the name of the store that it claimed
+            source = dataclasses.replace(source, node=note.node)  # named after the database store that it claimed
         copied = _done(lambda: back_up_database(source, backup))
     _print(copied, {"file": str(backup)}, output)
 

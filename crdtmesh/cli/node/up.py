@@ -132,7 +132,7 @@ def tune_interpreter() -> None:
 
 
 async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | None) -> None:
-    # Only `crdtmesh.cli.node.trial_node` passes `cuts`. No option or setting can inject partitions.
+    # Only `crdtmesh.cli.node.trial_node` passes `cuts` (injected partitions). No option or setting can inject any.
     from crdtmesh.node.node import Node
 
     supervisor = SystemdNotifier()

@@ -52,7 +52,7 @@ def command(
         _write(folder.cluster_secret, granted.cluster_secret, renew=renew)
         if not renew:
             write_secret(folder.inviter(config.name), granted.inviter.encode(), replaces=True)
-        # Last: it marks the identity as complete.
+        # The certificate is written last, because it marks the identity as complete.
         write_secret(folder.certificate(config.name), request.bundle(granted.certificate), replaces=renew)
     up = _command_of(config, granted.local_host, granted.gossip, identity_dir)
     show(

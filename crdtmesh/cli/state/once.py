@@ -189,7 +189,7 @@ def _has_failed(value: object) -> bool:
 
 
 def _tell(name: str, value: object, output: str, *, is_retried: bool) -> None:
-    """Prints the claim of another runner on standard error, since standard output is the command's."""
+    """Reports who has already claimed this name, on standard error because standard output is the command's."""
     found = value if isinstance(value, Mapping) else {}
     if output == "json":
         click.echo(json.dumps({"ran": False, **found}), err=True)

@@ -69,7 +69,7 @@ class ProcessTree(ABC):
                 await asyncio.wait((ended,), timeout=_KILL_AGAIN_S)
 
     def close(self) -> None:
-        """Stops the guard."""
+        """Stops the guard, the helper process that would end the command if this process died."""
         with self._guard:
             self._guard.kill()
 
@@ -119,7 +119,7 @@ class _AdoptedTree(ProcessTree):
 
 
 class _ScannedTree(ProcessTree):
-    """For systems without subreapers: orphans are found by the marker, or because a scan saw them with their parent."""
+    """For systems without subreapers: finds orphans by a marker in their environment, or from earlier scans."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -151,7 +151,7 @@ class _ScannedTree(ProcessTree):
 
 
 def new_tree() -> ProcessTree:
-    """Starts the guard, and returns the kind of tree that this system supports."""
+    """Returns the kind of process tree that this system supports, with its cleanup process (the guard) started."""
     return _AdoptedTree() if sys.platform == "linux" else _ScannedTree()
 
 

@@ -97,7 +97,7 @@ async def _run(database: sqlite3.Connection, query: str) -> tuple[list[str], lis
 
 
 def _hints(tables: Tables, query: str) -> list[str]:
-    """Returns a hint for each renamed field that a query names without naming its column."""
+    """Returns a hint for each field whose column has a different name, if the query uses only the field's name."""
     text = _NO_NAMES.sub(" ", query)
 
     def names(word: str) -> bool:

@@ -47,7 +47,7 @@ class Connection(Protocol):
         ...
 
     def delete(self, table: str, store: int, keys: Sequence[Any]) -> None:
-        """Deletes all parts of these keys with one statement."""
+        """Deletes the rows of these keys with one statement, including all parts into which a large row was split."""
         ...
 
     def append_fenced(self, fence: Statement, table: str, store: int, parts: Sequence[Part]) -> bool:

@@ -149,7 +149,7 @@ def await_claimable(connection: Connection, cluster: str, pool: str, node: str, 
         for row in select(connection, "cluster = %s AND pool = %s", cluster, pool):
             now_s = time.monotonic()
             first, since_s = first_seen.setdefault(row.id, (row, now_s))
-            # The server's clock may have been set back, so the time watched counts too.
+            # The server's clock may have been set back, so also count how long we have watched this lease.
             age_s = max(now_s - since_s, (server_ms - row.renewed_ms) / 1000)
             if not row.holder or (row == first and now_s - since_s >= times.watch_s and age_s >= times.expiry_s):
                 free.append(row)

@@ -32,7 +32,7 @@ from crdtmesh.persistence.threaded import ThreadedStore
 
 T = TypeVar("T")
 
-# Up to this many log parts are appended in a single round trip, which is at most half a megabyte.
+# Up to this many parts of log rows (64 KiB each at most) are appended in a single round trip.
 _APPENDED_PARTS_MAX: Final = 8
 
 _FENCE: Final = "WHERE id = %s AND holder = %s AND commits = %s"
@@ -217,7 +217,7 @@ class _SqlBackend:
         self._call(attempt)
 
     def _require_commits(self, connection: Connection, commits: int) -> None:
-        """Called after the fence did not match. Raises `StoreLost` unless we hold the store with this many commits."""
+        """After a fenced UPDATE matched no row: raises `StoreLost` unless we hold the store with this many commits."""
         url = self._options.url
         row = next(iter(leases.select(connection, "id = %s", self.store)), None)
         if row is not None and (row.holder, row.commits) == (self._holder, commits):
@@ -249,7 +249,7 @@ class _SqlBackend:
         if self._is_held:
             self._is_held = False
             sql = "UPDATE crdtmesh_stores SET holder = '', has_left = %s WHERE id = %s AND holder = %s"
-            with contextlib.suppress(StorageError):  # then the lease expires
+            with contextlib.suppress(StorageError):  # if the release fails, the lease expires
                 self._call(lambda connection: connection.execute(sql, (self.has_left, self.store, self._holder)))
         self._disconnect()
 
