@@ -8,7 +8,8 @@ check() {
     "${PYTHON:-.venv/bin/python}" -m mypy --platform "$platform" --cache-dir ".mypy_cache/$platform" "$@"
 }
 
-# Code of nodes. Windows imports a few of these modules, but never calls their system calls (tests/e2e/test_windows.py).
+# Code that only nodes run. Windows imports a few of these modules, but never makes their system calls
+# (tests/e2e/test_windows.py).
 UNIX_ONLY='crdtmesh/(node|edge|persistence|trial|embedding|wire/gen)/'
 UNIX_ONLY+='|cli/node/(up|embedded_node|sd_notify)\.py|identity/files\.py|sdk/host/child_processes\.py'
 UNIX_ONLY+='|observability/(descriptors|memory_limits)\.py'

@@ -16,7 +16,7 @@ def linked(text: str, repository: str) -> str:
 
 
 class PackageReadme(MetadataHookInterface):
-    """A metadata hook that every build calls."""
+    """A build hook that sets the package's README."""
 
     def update(self, metadata: dict[str, Any]) -> None:
         """Adds the README."""

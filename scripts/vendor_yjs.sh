@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes crdtmesh/ui/page/vendor/yjs.js: what the page takes of Yjs and y-websocket, in the versions of examples/editor, as
-# one module that browsers load as it is. Their licences stand in LICENSES beside it.
+# Builds crdtmesh/ui/page/vendor/yjs.js: the parts of Yjs and y-websocket that the web UI uses, as one browser module.
+# The versions are those of examples/editor. Their licences are in LICENSES in the same folder.
 set -euo pipefail
 cd "$(dirname "$0")/../examples/editor"
 npm install --no-audit --no-fund --no-package-lock --loglevel=error

@@ -9,7 +9,7 @@ from reference.markdown import attributes, described, methods, table
 
 
 def membership() -> str:
-    """The agent's methods and options."""
+    """Returns the page of the membership agent's methods and options."""
     agent = (each for each in methods("gossip/agent.py", "Agent") if not each.name.startswith("on_"))
     return "\n".join(
         (

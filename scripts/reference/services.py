@@ -17,7 +17,7 @@ _RPC: Final = re.compile(r"^\s*rpc (?P<name>\w+)\((?P<request>[^)]+)\) returns \
 
 
 def services() -> str:
-    """Each service with its calls, and the error codes."""
+    """Returns the page of the gRPC services, their methods and the error codes."""
     parts = []
     for path in sorted(PROTO.glob("*.proto")):
         text = path.read_text()

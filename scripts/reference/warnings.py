@@ -1,4 +1,4 @@
-"""What each warning of the log means."""
+"""Generates the reference of the warnings in a node's log."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ a peer or a client can trigger are logged at most a few times per second, but th
 
 
 def warnings() -> str:
-    """A table for each group."""
+    """Returns the page of all warnings, with a table for each group."""
     parts = [_HEAD]
     for group, found in itertools.groupby(meanings(), lambda each: each.group):
         rows = ((code(each.events), _linked(each.means), _linked(each.do)) for each in found)

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// batchedFrom is the number of the call that opens the stream, because opening it costs as much as several calls.
+	// batchedFrom is the number of the call that opens the shared stream. Earlier calls are separate gRPC calls,
+	// because opening the stream costs as much as several calls.
 	batchedFrom = 8
 	// callsUntilRetry is the number of separate calls after which a stream that could not be opened is tried again. The
 	// node may have been upgraded by then.
@@ -21,7 +22,7 @@ const (
 
 	// batchedSizeMax is the largest request that is batched. A larger request would delay the other calls on the stream.
 	batchedSizeMax = 1 << 20
-	// headSizeMax keeps the 65,535 heads of a stream below the node's limit of 32 MiB.
+	// headSizeMax limits a requestHead, so that the 65,535 heads of a stream stay below the node's limit of 32 MiB.
 	headSizeMax = 448
 )
 

@@ -172,7 +172,7 @@ func (c *calls) takeBatch(batch *wire.CallBatch, names *handles, callsMax int) b
 	return true
 }
 
-// timeoutMs converts the time until a deadline for a column of timeouts, in which 0 would mean no deadline.
+// timeoutMs converts the time until a deadline to a batch's timeout field, in which 0 would mean no deadline.
 func timeoutMs(left time.Duration) uint32 { return uint32(max(1, min(left.Milliseconds(), 1<<32-1))) }
 
 // receive delivers replies to their callers, and requeues calls that a draining node rejected. It reports whether to

@@ -2,7 +2,7 @@ package crdtmesh
 
 import "example.com/crdtmesh/internal/wire"
 
-// handles assigns numeric handles to repeated names on one stream, in one direction.
+// handles assigns numbers to the names that repeat on one stream, in one direction, so that each name is sent once.
 type handles struct {
 	actors         numbers[actorName]
 	actions, types numbers[string]
@@ -67,7 +67,7 @@ func (h *handles) makeRoom(calls int) {
 	}
 }
 
-// take returns the new bindings that the next message must include.
+// take returns the new bindings (a name with its handle) that the next message must include.
 func (h *handles) take() []*wire.Binding {
 	bindings := h.bindings
 	h.bindings = nil

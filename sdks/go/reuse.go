@@ -2,8 +2,8 @@ package crdtmesh
 
 import "example.com/crdtmesh/internal/wire"
 
-// reuse resets a sent or processed message, but keeps the memory of its columns. With one call at a time, allocating
-// them would be a third of a call's cost.
+// reuse resets a sent or processed message, but keeps the memory of its repeated fields. With one call at a time,
+// allocating them would be a third of a call's cost.
 func reuse(message any) {
 	switch m := message.(type) {
 	case *wire.CallBatch:

@@ -23,8 +23,9 @@ func (s *Session) tokens(system string) []string {
 	return slices.Clone(s.known[system])
 }
 
-// saw records a response's token, SHARD-DISK.REST. It replaces the tokens of the same shard and disk that the session
-// had when the call began, and also those of the shard's other disks if the call waited for them.
+// saw records a response's session token, which has the format SHARD-DISK.REST (DISK identifies the responding node's
+// disk). It replaces the tokens of the same shard and disk that the session had when the call began, and also those of
+// the shard's other disks if the call waited for them.
 func (s *Session) saw(system, token string, before []string, hasAwaited bool) {
 	if s == nil || token == "" {
 		return

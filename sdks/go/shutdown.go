@@ -15,7 +15,8 @@ const DefaultDrainTimeout = 5 * time.Second
 // returnTime is the time in which a host gives unfinished jobs back to its node, and answers its last calls.
 const returnTime = time.Second
 
-// sameSignal is the time in which a repeated signal counts as one: a launcher may forward what the terminal has sent already.
+// sameSignal is the time in which a repeated signal is ignored, because a launcher may forward a signal that the
+// terminal has already sent.
 const sameSignal = 500 * time.Millisecond
 
 // latch is a channel that is closed once.

@@ -113,7 +113,8 @@ func (t *turns) hasJobs() bool {
 	return len(t.jobs) > 0
 }
 
-// leave asks for no further turns. The node cancels the jobs that still run; a handler that ignores this does not hold the host.
+// leave asks the node for no further turns. The node cancels the jobs that still run; a handler that ignores its
+// cancellation does not delay the host's shutdown.
 func (t *turns) leave() error {
 	if t.hasJobs() {
 		time.AfterFunc(returnTime, t.host.stop)
@@ -265,7 +266,7 @@ func (t *turns) forget(next *task) {
 	t.mutex.Unlock()
 }
 
-// at returns an item of a column, or the zero value if the column was omitted.
+// at returns an item of a batch's repeated field, or the zero value if the field was omitted.
 func at[T any](column []T, i int) T {
 	if i < len(column) {
 		return column[i]

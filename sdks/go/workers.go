@@ -1,6 +1,6 @@
 package crdtmesh
 
-// idleWorkersMax bounds the goroutines that wait for an actor with something to do.
+// idleWorkersMax limits the idle goroutines that are kept for running actors' turns.
 const idleWorkersMax = 64
 
 // begin hands an actor's queue to an idle worker, or starts a new one. Workers are reused because growing a new

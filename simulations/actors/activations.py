@@ -19,7 +19,8 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
 LOOK_NS: Final = 200 * MILLISECOND_NS
 
-# A changed view wakes the engine at once, but a lagging loop needs a few iterations.
+# How long two activations may overlap after their nodes agree on the actor's hosts. A lagging event loop needs a few
+# iterations to react.
 GRACE_NS: Final = 2 * SECOND_NS
 
 View = tuple[str, ...]
@@ -33,7 +34,7 @@ class ActivationSampler:
         self._scheduler = scheduler
         self._book = book
         self._history = history
-        # For each actor and set of nodes where it is active: their common view, and since when they have agreed.
+        # For each actor and set of nodes where it is active: their common view of its hosts, and since when they agree.
         self._equal_since: dict[tuple[str, tuple[str, ...]], tuple[View, int]] = {}
         scheduler.after(LOOK_NS, self._look)
 

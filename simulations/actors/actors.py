@@ -52,7 +52,7 @@ MINUTES_MAX: Final = 3
 
 
 def ticks_of(ticking_ns: int) -> list[str]:
-    """Cron expressions with a tick every two seconds, from the beginning of a run on."""
+    """Returns cron expressions that together fire every two seconds, from the start of a run."""
     first_s = WALL_BASE_MS // 1_000
     last_s = min(first_s + ticking_ns // SECOND_NS, first_s + MINUTES_MAX * 60)
     minutes = range(first_s // 60, last_s // 60 + 1) if ticking_ns else ()

@@ -27,7 +27,7 @@ LOCAL: Final = frozenset({DIARY, POOL, SHELF})
 
 
 def active_once(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """An actor is active at two nodes only while these see different offers of it."""
+    """An actor is active at two nodes only while they disagree about which nodes host it."""
     del history, finals
     return [
         f"{overlap.name} was active on {' and '.join(overlap.nodes)}, which had seen the same for a while"
@@ -36,7 +36,7 @@ def active_once(book: ActorHistory, history: History, finals: Finals) -> list[st
 
 
 def nothing_lost(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """An acknowledged call is in the state or in a losing sibling, on every node."""
+    """An acknowledged call is in the state or in a losing sibling (a saved concurrent value), on every node."""
     runs = book.runs_of()
     return [
         f"ask {ask.number} of {ask.actor.name} was acknowledged by {ask.node} and is nowhere on {node}"
@@ -161,7 +161,7 @@ def ticks_run_once(book: ActorHistory, history: History, finals: Finals) -> list
 
 
 def claimed_ticks_run(book: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """The call of a claimed occurrence runs, whichever node stops."""
+    """Once a node has claimed an occurrence of a cron schedule, its call runs, whichever node stops."""
     last_ns = max((lost_ns for _, lost_ns in history.wipes), default=0)
     return [
         f"the tick of second {tick_s} was claimed, and its call was never made on {node}"

@@ -1,4 +1,4 @@
-"""Clients of actors with one activation, and the stand-in for the node's edge that takes their calls without gRPC."""
+"""Clients of single-activation actors, and the endpoints that pass their calls to a node without gRPC."""
 
 import random
 from collections.abc import Callable, Mapping, Sequence
@@ -68,7 +68,7 @@ class CallEndpoint:
             self._complete(number, Outcome.UNKNOWN, "the node is gone")
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Takes the engine's replies."""
+        """Passes the engine's replies to the waiting clients."""
         for number in columns.ids:
             self._complete(number, Outcome.OK, "")
         for failure in columns.failures:
@@ -102,7 +102,7 @@ class CallEndpoint:
 
 
 class CallEndpoints:
-    """The endpoints of all nodes; one for each run of a node."""
+    """The endpoints of all nodes; one for each node process."""
 
     def __init__(self, mesh: Nodes, *, scheduler: Scheduler, trace: Trace) -> None:
         self._mesh = mesh

@@ -21,7 +21,7 @@ _ALL: Final = 1 << 30
 
 
 class EventSampler:
-    """Records the events that nodes consider settled, which no other event may replace."""
+    """Records the history events that nodes consider final, to check that no other event replaces them."""
 
     def __init__(self, mesh: Nodes, actors: list[ActorAddress], *, scheduler: Scheduler, book: ActorHistory) -> None:
         self._mesh = mesh

@@ -15,7 +15,7 @@ class ActorCall:
     """One call of one client to an actor.
 
     Attributes:
-        number: position in the book; what the handler writes into the state.
+        number: position in the history; what the handler writes into the state.
         node: which node was called.
         actor: as it was named.
         later_ms: the delay; 0 to run now.
@@ -80,7 +80,7 @@ class TimerRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overlap:
-    """An actor was active at several nodes whose views of who offers it were equal, and had been for a while."""
+    """An actor was active at several nodes although they had agreed for a while on which nodes host it."""
 
     name: str
     nodes: tuple[str, ...]
@@ -131,7 +131,7 @@ class ActorHistory:
     doubled: list[str] = field(default_factory=list)
 
     def activated_ns(self, run: TurnRun) -> int:
-        """When the activation began in which a handler ran."""
+        """Returns the start time of the activation in which a handler ran."""
         begun = self.activations.get((run.node, run.name), ())
         return max((at_ns for at_ns in begun if at_ns <= run.began_ns), default=0)
 

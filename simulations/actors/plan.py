@@ -7,10 +7,10 @@ from typing import Final
 from simulations.runs.plan import ActorPlan, HostilePlan, RunPlan, TaskPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
-# A few state clients keep the mesh busy; most of the run's cost should go to actors.
+# Limit on the clients of replicated state. A few keep the mesh busy; most of the run's cost should go to actors.
 STATE_CLIENTS_MAX: Final = 2
 
-# The part of the runs with exactly two voters, which fail over without a majority.
+# Share of the runs with exactly two voters, which fail over without a majority.
 TWO_NODES: Final = 0.15
 
 # Every node is a voter and has a host, so the cost grows with the cube of the size: 32 nodes take half an hour.

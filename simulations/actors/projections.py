@@ -28,7 +28,8 @@ from simulations.world.workloads import Workload
 READER: Final = ActorAddress(SYSTEM, "reader")
 LEDGER: Final = "ledger-0"
 
-# Low, because a rejected event is redelivered after five seconds and all must be consumed after the heal.
+# Probability that the projection rejects an event. It is low because redelivery takes five seconds, and all events must
+# be consumed after the faults end.
 FAILING: Final = 0.01
 
 
@@ -41,7 +42,7 @@ class ProjectionWork(Workload):
         self._sources = [ActorAddress(SYSTEM, LEDGER), *carts]
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the reader to what a host offers."""
+        """Adds the projection actor to a host."""
         del node, clock
 
         class Reader:

@@ -40,7 +40,7 @@ class ActorWork(Workload):
     """The actor workload of a run.
 
     Attributes:
-        book: gets all that happens.
+        book: the recorded history.
         endpoints: where the clients ask.
     """
 
@@ -92,7 +92,7 @@ class ActorWork(Workload):
             *,
             done: Callable[[CallFailure | str], None],
         ) -> None:
-            """Records the chime's occurrences whose claim a majority has confirmed, and that got a call."""
+            """Records the actor `chime`'s cron occurrences whose claim a majority confirmed, and that got a call."""
 
             def told(answer: CallFailure | str) -> None:
                 if answer == STATE_CHANGED and actor_of(key).name == CHIME:

@@ -44,7 +44,7 @@ def tokens_rise(record: Record) -> list[str]:
 
 
 def _by_target(record: Record, *kinds: Kind) -> Iterator[tuple[str, list[Request]]]:
-    """Yields the requests of each target for which enough disks survived."""
+    """Yields the requests of each register or lock, unless disk losses void its guarantees."""
     by_target: dict[str, list[Request]] = defaultdict(list)
     for request in record.of(*kinds):
         by_target[request.target].append(request)

@@ -18,7 +18,7 @@ LOCK_TTL_S_MAX: Final = 5.0
 
 
 class SeatClient(Client):
-    """Takes a seat by compare-and-set from the holder that this client last saw, at any node."""
+    """Takes a seat (a register that names its holder) by compare-and-set from the last seen holder, at any node."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)

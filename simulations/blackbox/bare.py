@@ -100,11 +100,11 @@ class BareNode:
 
     @property
     def wall_ms(self) -> int:
-        """Its wall clock."""
+        """Returns the node's wall clock."""
         return self._mesh.wall_ms + self._ahead_ms
 
     def ask(self, call: Call) -> None:
-        """Takes a call."""
+        """Submits a client's call to this node."""
         operations = [] if call.value == "" else [Operation("compare_and_set", (call.expected, call.value))]
         if call.is_plain:
             operations = [Operation("set", (call.value,))]
@@ -152,7 +152,7 @@ class BareNode:
         """Handles the runtime's outputs for hosts. The base class has no host."""
 
     def shown(self) -> list[Any]:
-        """Returns the seat's value as a new watch and `explain` show it."""
+        """Returns the register's value as a new watch and `explain` show it."""
         watches = Watches(self.replica, WatchOptions(), run=self.name)
         watch = watches.open(Selection(system=SEAT.system, key=SEAT.key), interval_ns=0, now_ns=self._mesh.now_ns)
         for ticket in watches.tick(now_ns=self._mesh.now_ns):
@@ -198,7 +198,7 @@ class BareMesh:
         return 1_750_000_000_000 + self.now_ns // MILLISECOND_NS
 
     def _start(self, name: str, disk: StoreImage) -> BareNode:
-        """A node that begins with this disk."""
+        """Returns a node that starts from this disk."""
         return BareNode(name, self, disk)
 
     # --- steps for scenarios

@@ -26,7 +26,7 @@ LEDGER: Final = ActorAddress("shop", "ledger")
 KEY: Final = EntryKey("shop", "ledger", "LWWRegister")
 WRITE: Final = "write"
 
-# The most events of one call. Enough to fill several parts and a block within one history.
+# The most events of one call. Enough to reach each stage of archiving (parts, then a block) within one run.
 EVENTS_MAX: Final = 24
 
 _CALLER: Final = CallerId(1)
@@ -35,7 +35,7 @@ _ALL: Final = 1 << 20
 
 
 class LedgerNode(BareNode):
-    """A node with a host, which answers at once."""
+    """A node with an actor host whose handler returns at once."""
 
     def __init__(self, name: str, mesh: "LedgerMesh", disk: StoreImage) -> None:
         super().__init__(name, mesh, disk)
@@ -46,7 +46,7 @@ class LedgerNode(BareNode):
         self.runtime.at(mesh.now_ns, self.wall_ms).host_connected(_HOST, [definition], keeps_state=False)
 
     def ask(self, call: Call) -> None:
-        """Takes a call."""
+        """Submits a client's call to this node."""
         number = len(self.calls)
         self.calls[number] = call
         asked = (number, LEDGER, WRITE, "", str(call.value).encode(), TIMEOUT_MS, None)
@@ -69,13 +69,13 @@ class LedgerNode(BareNode):
         self._ahead_ms = ahead_ns // MILLISECOND_NS
 
     def held(self) -> list[str]:
-        """The events in the state."""
+        """Returns the events that the handler stored in the actor's state."""
         entry = self.replica.read(KEY)
         state = None if entry is None else opaque.from_plain(opaque.current(entry.store))
         return json.loads(state.data) if state is not None and state.data else []
 
     def told(self) -> list[str]:
-        """The events in the history."""
+        """Returns the events in the actor's history."""
         return [event.name for _, event in events_after(self.replica, KEY, 0, most=_ALL).events]
 
 

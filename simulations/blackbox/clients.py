@@ -90,7 +90,7 @@ class Client:
     """One client: makes calls until it is stopped, and records each.
 
     Args:
-        number: of all clients.
+        number: the index of this client.
         rng: decides what it asks, and when.
 
     Attributes:

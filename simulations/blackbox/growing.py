@@ -1,4 +1,4 @@
-"""Histories as in `bare`, in which nodes also join and a disk is lost during partitions.
+"""Random histories of one linearizable register (see `bare`), in which nodes also join and a disk is lost.
 
 New nodes are called as soon as they start, before they know the voter list. They must not undo a confirmed write, and
 every history must finish despite ballot contention.
@@ -47,7 +47,7 @@ class GrowingMesh(BareMesh):
         return {**super()._steps(), self._grow: 3, self._lose: 1}
 
     def _grow(self) -> None:
-        """A new node gets links to some of the others."""
+        """Starts a new node and links it to some of the others."""
         if not self._joining:
             return
         name, others = self._joining.pop(0), list(self.nodes)

@@ -47,7 +47,7 @@ def with_blackbox(plan: RunPlan, blackbox: BlackBoxPlan, rng: random.Random) -> 
         hostile=hostile,
         mailbox_max=1024,
         workload=replace(plan.workload, clients=1, overload_clients=0),
-        # Otherwise each node is a majority of one until it finds its peers, and nothing is guaranteed.
+        # Without the expected size, each node is a majority of one until it finds its peers, and nothing is guaranteed.
         replication=replace(plan.replication, expected_nodes=plan.nodes),
         state=None,
         flows=None,

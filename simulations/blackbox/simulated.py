@@ -50,7 +50,7 @@ class Nodes(Protocol):
     guests: set[str]
 
     def failed(self, what: str) -> None:
-        """Something raised and nobody caught it."""
+        """Fails the run because of an uncaught exception."""
         ...
 
 
@@ -66,7 +66,7 @@ Ask = Callable[[NodeEndpoint, SimulatedNode, EdgeContext], Awaitable[Any]]
 
 
 class SimulatedMesh:
-    """Takes calls of the clients' process to the nodes' processes, and brings back the answers."""
+    """Carries calls from the clients' simulated process to the nodes' processes, and the replies back."""
 
     def __init__(self, mesh: Nodes, loop: VirtualLoop, *, scheduler: Scheduler, trace: Trace) -> None:
         self.system = SYSTEM
@@ -84,7 +84,7 @@ class SimulatedMesh:
         return self._scheduler.now_ns
 
     def told(self, request: Request) -> None:
-        """Adds a request's outcome to the trace, and records whether its node was a newcomer."""
+        """Adds a request's outcome to the trace, and records whether its node had yet to join a voter list."""
         node = self._mesh.nodes.get(request.node)
         if node is not None and node.is_ready:
             others = [each for each in self._mesh.nodes.values() if each.is_ready and each is not node]
@@ -204,7 +204,7 @@ class BlackBoxWork(Workload):
         self._loop.call_soon(lambda: self._loop.create_task(self._work.work()))
 
     def stop(self) -> None:
-        """The faults are over."""
+        """Stops the clients, because the faults are over."""
         self._work.stop()
 
     def opened(self, node: SimulatedNode) -> None:

@@ -37,7 +37,8 @@ KINDS: Final[dict[Clients, type[Client]]] = {
 }
 """The class of each kind of clients."""
 
-# A delayed call may wait for a takeover, and is retried every few seconds while the actor's queue is full.
+# How long to wait for delayed calls at the end. Such a call may wait for a takeover, and is retried every few seconds
+# while the actor's queue is full.
 LATE_S: Final = 40.0
 READ_TIMEOUT_S: Final = 10.0
 AGAIN_S: Final = 0.5
@@ -105,7 +106,7 @@ class BlackBox:
         await asyncio.gather(*(self._read_seats(node, seats) for node in self._mesh.names))
 
     def opened(self, node: str) -> None:
-        """A node takes calls."""
+        """Tells the clients that a node has started."""
         for client in self._clients:
             client.opened(node)
 

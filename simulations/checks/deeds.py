@@ -20,7 +20,7 @@ from simulations.clients.history import Call, holds
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Deed:
-    """One operation of one call, as a node sees it.
+    """One operation of one call, with whether a given node has applied it.
 
     Attributes:
         operation: what was done.
@@ -57,7 +57,7 @@ class Deed:
 
 
 def deeds_of(calls: Iterable[Call], is_applied: Callable[[Call], bool] = lambda call: True) -> list[Deed]:
-    """Returns the deeds of these calls, oldest first."""
+    """Returns the operations of these calls as deeds, oldest first."""
     deeds: list[Deed] = []
     for call in calls:
         holds_it = is_applied(call)
@@ -66,7 +66,7 @@ def deeds_of(calls: Iterable[Call], is_applied: Callable[[Call], bool] = lambda 
 
 
 def in_order(deeds: Iterable[Deed]) -> list[Deed]:
-    """Oldest first."""
+    """Returns the deeds sorted, oldest first."""
     return sorted(deeds, key=lambda deed: deed.order)
 
 

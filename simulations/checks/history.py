@@ -26,7 +26,8 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 Checker = Callable[[History, Sequence[FinalState]], list[str]]
 
-# Allows for the slowest sync of a healthy disk and a few iterations of a busy loop.
+# The longest time that counts as a prompt reply. Allows for the slowest sync of a healthy disk and a few iterations of
+# a busy loop.
 PROMPT_NS: Final = SECOND_NS
 
 
@@ -264,7 +265,7 @@ CHECKERS: Final[tuple[Checker, ...]] = (
 
 
 def check_all(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """The broken promises of a run, each with the name of its checker."""
+    """Runs all checkers and returns the violations, each with the name of its checker."""
     failures = [f"convergence: {failure}" for failure in convergence(history, finals)]
     failures += [f"watches_exact: {failure}" for failure in watches_exact(history, finals)]
     # Nodes with equal states are checked once, so a converged run checks only one node.
@@ -283,7 +284,7 @@ def check_conduct(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def amount_of(call: Call) -> int:
-    """What an update adds to its counter."""
+    """Returns the amount that an update adds to its counter."""
     return sum(_amount(operation) for operation in call.operations)
 
 

@@ -56,7 +56,7 @@ MEMBER_CHECKERS: Final[tuple[MemberChecker, ...]] = (death_follows_doubt, life_i
 
 
 def check_members(history: History) -> list[str]:
-    """The broken promises of a run, each with the name of its checker."""
+    """Runs the membership checkers and returns the violations, each with the name of its checker."""
     return [f"{checker.__name__}: {failure}" for checker in MEMBER_CHECKERS for failure in checker(history)]
 
 

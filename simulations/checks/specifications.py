@@ -62,7 +62,7 @@ def _running(unplaced: Sequence[Deed], resets: Sequence[Deed]) -> int:
 
 
 def _by_replica(deeds: Iterable[Deed]) -> dict[bytes, list[Deed]]:
-    """Each replica's own deeds in their order, which is total."""
+    """Groups the operations by replica, in the order in which each replica made them."""
     found: dict[bytes, list[Deed]] = defaultdict(list)
     for deed in deeds:
         assert deed.call.event is not None
@@ -93,12 +93,12 @@ def _moved(deed: Deed) -> int:
 
 
 def add_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """An element is present if its surviving deeds include an addition."""
+    """An element is present if an addition is among its operations that were not superseded."""
     return _elements(deeds, value, lambda about: any(deed.name == "add" for deed in latest(about)))
 
 
 def remove_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """An element is present if its surviving deeds include an addition and no removal."""
+    """An element is present if its operations that were not superseded include an addition and no removal."""
 
     def is_in(about: Sequence[Deed]) -> bool:
         names = {deed.name for deed in latest(about)}
@@ -184,12 +184,12 @@ def _standing(deeds: Sequence[Deed]) -> list[Any]:
 
 
 def enable_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The flag is on if its surviving deeds include an enable."""
+    """The flag is on if an enable is among its operations that were not superseded."""
     return _expect(any(deed.name == "enable" for deed in latest(deeds)), bool(value))
 
 
 def disable_wins(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The flag is on if its surviving deeds include an enable and no disable."""
+    """The flag is on if its operations that were not superseded include an enable and no disable."""
     names = {deed.name for deed in latest(deeds)}
     return _expect("enable" in names and "disable" not in names, bool(value))
 
@@ -210,7 +210,7 @@ def ballots(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def latest_puts(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """Each key has the value of a put that no other deed on that key superseded."""
+    """Each key has the value of a put that no other operation on that key superseded."""
     held = value if isinstance(value, dict) else {}
     wholes = [deed for deed in deeds if not deed.operation.arguments]
     problems = []
@@ -370,7 +370,7 @@ def _is_about(deed: Deed, key: str, kind: str, kind_of: Callable[[Deed], str]) -
 
 
 def _inner(deed: Deed, kind: str) -> Deed:
-    """Translates a deed on a map into the equivalent deed on one entry."""
+    """Translates an operation on a map into the equivalent operation on one of its values."""
     if deed.name in {"remove", "clear"}:
         meant = Operation(RESETS[kind])
     elif deed.name == "update":

@@ -18,7 +18,7 @@ from simulations.world.scheduler import MILLISECOND_NS
 QUORUMS: Final = frozenset({"majority", "all"})
 """Levels whose quorums always intersect."""
 
-# Allows for a due timer and a few iterations of a busy loop.
+# How long an entry may stay visible after its expiry. Allows for a due timer and a few iterations of a busy loop.
 LATE_MS: Final = 1_000
 
 
@@ -151,7 +151,7 @@ def _meet(history: History, write: Call, read: Call) -> bool:
 
 
 def _torn(batches: Sequence[Call], values: Mapping[str, PlainValue]) -> list[str]:
-    """The batches of which some keys show the element and others do not."""
+    """Finds the atomic multi-key updates whose element is in some of their keys but not in all."""
     torn = []
     for call in batches:
         element = call.operations[0].arguments[0]

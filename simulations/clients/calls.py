@@ -53,7 +53,7 @@ class CallServer:
         self.edge = Edge(engine, scheduler=scheduler)
 
     def submit(self, call: Call, done: Done) -> None:
-        """Takes a call; `done` is called once, whatever becomes of this node."""
+        """Submits a call. `done` is called exactly once, even if the node dies."""
         self._open[call.number] = (call, done, self._hosts())
         self._loop.call_soon(self._begin, call)
 
@@ -63,7 +63,7 @@ class CallServer:
             self._complete(number, Outcome.UNKNOWN, "the node is gone")
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Takes the engine's replies."""
+        """Passes the engine's replies to the waiting clients."""
         for number, type_url, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             if number in self._open:
                 call = self._open[number][0]

@@ -130,7 +130,7 @@ class Call:
 
     @property
     def keys(self) -> tuple[EntryKey, ...]:
-        """All entries that it is about."""
+        """All keys that the call reads or changes."""
         return (self.key, *self.others)
 
 
@@ -248,11 +248,11 @@ class History:
     runs: dict[str, list[tuple[int, int | None]]] = field(default_factory=dict)
 
     def started(self, node: str, now_ns: int) -> None:
-        """A process of a node begins to run."""
+        """Records that a node's process has started."""
         self.runs.setdefault(node, []).append((now_ns, None))
 
     def ended(self, node: str, now_ns: int) -> None:
-        """The process of a node is gone."""
+        """Records that a node's process has ended."""
         self.runs[node][-1] = self.runs[node][-1][0], now_ns
 
     def promised(self, call: Call) -> bool:

@@ -43,11 +43,11 @@ class Drawing:
     padding: int = 0
 
     def value(self) -> str:
-        """A value that nobody else writes."""
+        """Returns a value that no other call writes."""
         return self.unique + "." * self.padding
 
     def amount(self) -> int:
-        """What a counter moves by."""
+        """Draws the amount of an increment or decrement."""
         return self.rng.randint(1, AMOUNT_MAX)
 
     def element(self) -> PlainValue:

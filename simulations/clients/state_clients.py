@@ -47,7 +47,7 @@ LEVELS: Final = ("majority", "majority", "majority", "all", "to(2)", "local")
 AMOUNT_MAX: Final = 9
 ATTEMPTS_MAX: Final = 4
 AGAIN_NS_MAX: Final = 3 * SECOND_NS
-# Short, so that an outcome is often unknown.
+# The shortest timeout of calls with an operation id. It is short so that their outcome is often unknown.
 ONCE_TIMEOUT_NS_MIN: Final = 20 * MILLISECOND_NS
 ONCE_TIMEOUT_NS_MAX: Final = 3 * SECOND_NS
 # Probability of a long TTL. One long TTL keeps a whole set alive, so only one set gets them.
@@ -75,10 +75,10 @@ def is_once(key: EntryKey) -> bool:
 
 
 class StateClient(ThinkingClient):
-    """One recorded client of the service.
+    """A client of the gRPC service `State`, whose calls are recorded in the history.
 
     Args:
-        number: of all clients.
+        number: the index of this client.
     """
 
     def __init__(

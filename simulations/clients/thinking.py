@@ -8,7 +8,7 @@ from simulations.world.scheduler import Scheduler
 
 
 class Habits(Protocol):
-    """What a plan says of its clients: how long they think, and how often they stay at their node."""
+    """The parameters of closed-loop clients: their think time, and how often they stay at their node."""
 
     @property
     def think_ns_mean(self) -> int:

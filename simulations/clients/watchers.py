@@ -46,7 +46,7 @@ class Mesh(Protocol):
     nodes: dict[str, SimulatedNode]
 
     def failed(self, what: str) -> None:
-        """Something raised and nobody caught it."""
+        """Fails the run because of an uncaught exception."""
         ...
 
 
@@ -55,7 +55,7 @@ class Broken(Exception):
 
 
 class Connection(EdgeContext):
-    """One connection of a reader to a node: the context of the node's side, the stream of the reader's."""
+    """A watch's connection. It acts as the gRPC context for the node, and as the response stream for the reader."""
 
     def __init__(self, node: SimulatedNode, reader: "Reader", *, scheduler: Scheduler, rng: random.Random) -> None:
         super().__init__()
@@ -122,7 +122,7 @@ class Connection(EdgeContext):
 
 
 class Reader:
-    """One reader, which watches for as long as the run lasts.
+    """A client that watches state for the whole run.
 
     Attributes:
         loop: of its process.

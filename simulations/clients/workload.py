@@ -82,7 +82,7 @@ class Target(Protocol):
 
 
 class Client(ThinkingClient):
-    """One recorded client."""
+    """A client of replicated state, whose calls are recorded in the history."""
 
     def __init__(
         self,

@@ -54,7 +54,7 @@ class FlowHandlers:
         self._book.steps.append(step)
 
     def begin(self, ctx: Context[Any], number: int) -> Any:
-        """The first handler of an errand."""
+        """Handles a client's call, and requests the effects that its `Errand` specifies."""
         errand = self._book.errands[number]
         self.note(ctx, number, Part.BEGIN)
         if errand.is_kept:

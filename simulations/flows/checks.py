@@ -107,7 +107,7 @@ def heard_as_sent(book: FlowHistory, history: History, finals: Finals) -> list[s
 
 
 def heard_at_home(book: FlowHistory, history: History, finals: Finals) -> list[str]:
-    """A client receives every broadcast of its own node, from the moment that it gets the initial metadata."""
+    """A client receives every broadcast of its own node, from the moment that the node confirms its subscription."""
     del history, finals
     return [
         f"{_ear(session)} has not heard errand {errand.number}, which was broadcast there"

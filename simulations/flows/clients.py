@@ -1,4 +1,4 @@
-"""Clients that send errands while faults happen, and the broadcasts that check every listener after the heal."""
+"""Clients that start workflows during faults, and the broadcasts that check every subscriber afterwards."""
 
 import random
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ AGAIN_NS: Final = 500 * MILLISECOND_NS
 
 
 class ErrandClient(ThinkingClient):
-    """One client, which has one errand at a time."""
+    """A client that makes one errand (a call that starts a workflow) at a time."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class ListenerCheck:
         self._errand: Errand | None = None
 
     def begin(self) -> None:
-        """Goes on until the run ends: a node that starts late is called too."""
+        """Starts the check. It continues until the run ends, so that a node that starts late is called too."""
         self._look()
 
     def missing(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""Call endpoint for errands: the unary calls of each node's edge, without gRPC."""
+"""Passes errands (client calls that start a workflow) to each node's servicer, without gRPC."""
 
 from collections.abc import Callable
 from functools import partial
@@ -29,7 +29,7 @@ class Nodes(Protocol):
 
 
 class ErrandEndpoint:
-    """Delivers errands to their nodes, and reports the outcomes to the clients."""
+    """Delivers errands (client calls that start a workflow) to their nodes, and reports the outcomes."""
 
     def __init__(self, mesh: Nodes, *, scheduler: Scheduler, trace: Trace) -> None:
         self._mesh = mesh

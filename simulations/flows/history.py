@@ -1,4 +1,4 @@
-"""History of workflows and channels: errands, the handlers that ran for them, and the messages that listeners heard.
+"""History of workflows and topics: errands (client calls), the handlers that ran, and the messages received.
 
 The checkers of workflows look at nothing else.
 """
@@ -12,7 +12,7 @@ from simulations.clients.history import Outcome
 
 
 class Way(enum.StrEnum):
-    """Where an errand goes from its first actor."""
+    """How a workflow continues after its first actor."""
 
     NONE = "none"  # the first actor's result is the reply
     PIPE = "pipe"  # the next actor gets the first actor's result
@@ -21,7 +21,7 @@ class Way(enum.StrEnum):
 
 
 class Part(enum.StrEnum):
-    """The role of a call in an errand, which is also the name of its action."""
+    """The role of a call in a workflow, which is also the name of its action."""
 
     BEGIN = "begin"
     EFFECT = "effect"
@@ -34,10 +34,10 @@ class Part(enum.StrEnum):
 
 @dataclass(slots=True, kw_only=True)
 class Errand:
-    """One call of a client, and what its first handler is to ask for.
+    """A client's call that starts a workflow, with the effects that its first handler must request.
 
     Attributes:
-        number: position in the book; the payload.
+        number: position in the history; the payload.
         node: which node was called.
         actor: who gets it first.
         action: of that actor.
@@ -48,7 +48,7 @@ class Errand:
         is_kept: the handler writes the number into its state.
         invoked_ns, completed_ns: when it was asked, and when the client knew the outcome.
         outcome: what the client knows.
-        reason: the node's words for a failure.
+        reason: the node's error message.
         answer: what came back.
     """
 
@@ -100,7 +100,7 @@ class Heard:
 
 @dataclass(slots=True, kw_only=True)
 class Subscription:
-    """One subscription of a client, from its call until one of both ends is gone.
+    """One subscription of a client, from its request until the client or the node is gone.
 
     Attributes:
         ear: who listens.
@@ -123,7 +123,7 @@ class Subscription:
 
 @dataclass(slots=True)
 class FlowHistory:
-    """Everything recorded of errands and channels in one run.
+    """Everything recorded about workflows and topics in one run.
 
     Attributes:
         errands: in order of their start.
@@ -136,7 +136,7 @@ class FlowHistory:
     sessions: list[Subscription] = field(default_factory=list)
 
     def steps_of(self) -> dict[int, list[Step]]:
-        """The steps of each errand, by its number."""
+        """Returns the handler runs of each workflow, by the number of the errand (the client call) that began it."""
         found: dict[int, list[Step]] = {}
         for step in self.steps:
             found.setdefault(step.errand, []).append(step)

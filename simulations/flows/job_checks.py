@@ -42,7 +42,7 @@ def justified_outcomes(order: Order) -> Iterator[str]:
 
 
 def poison_is_isolated(order: Order) -> Iterator[str]:
-    """Where only poison jobs crash hosts, a healthy job is blamed only if it was repeatedly the only suspect."""
+    """If only poison jobs crash hosts, a healthy job is blamed only after repeatedly being a crash's only suspect."""
     lost = sum(not each.ended_ns for each in order.executions)
     if not order.is_poison and lost <= HOST_LOSSES_MAX and any(each.outcome == "host_lost" for each in order.reports):
         yield f"healthy {order.id} became a dead letter after {lost} crashes that other jobs had caused"
@@ -66,7 +66,7 @@ def one_execution_at_a_time(order: Order) -> Iterator[str]:
 
 
 def healthy_owners_keep_their_jobs(order: Order) -> Iterator[str]:
-    """A running job moves to another node only if a node with a majority has missed its owner."""
+    """A running job moves to another node only if a node with a majority has lost contact with its owner."""
     if order.timeout_ms or order.is_cancelled or len(order.submitted_at) > 1:
         return
     for earlier, later in pairwise(order.executions):

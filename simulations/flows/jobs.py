@@ -82,7 +82,8 @@ class JobWork(Workload):
         # When each node was last seen without a majority, and when any node was last the survivor of two voters.
         self._isolated_ns: dict[str, int] = {}
         self._survived_ns = -1
-        # For how many samples each node has been current, and when such a node missed each of the others.
+        # For how many samples each node has been current (caught up with a majority), and when such a node last lacked
+        # contact with each of the others.
         self._current_samples: Counter[str] = Counter()
         self._missed_ns: dict[str, list[int]] = {}
         # When each node was last absent from the voter list of any node.
@@ -204,7 +205,7 @@ class JobWork(Workload):
         return job.is_local and len(order.submitted_at) > 1
 
     def _apply_limits(self, order: Order) -> None:
-        """Marks what the faults of the whole run excuse: outcomes on lost disks, and takeovers from missing nodes."""
+        """Marks the anomalies that faults excuse: outcomes on lost disks, and takeovers from missing nodes."""
         now_ns, since_ns = self._scheduler.now_ns, min(order.submitted_at.values(), default=0)
         wiped = {name for name, at_ns in self._history.wipes if at_ns >= since_ns}
         for report in order.reports:

@@ -1,4 +1,4 @@
-"""Clients that listen to a channel through the edge's own `Subscribe`, without gRPC."""
+"""Clients that subscribe to a topic through the production `Subscribe` servicer, without gRPC."""
 
 import asyncio
 import random
@@ -47,7 +47,7 @@ class ChannelClient(EdgeContext):
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Listens to some node that is up; to another one later if there is none."""
+        """Subscribes at a running node, or tries again later if there is none."""
         ready = [node for node in self._mesh.nodes.values() if node.is_ready]
         if not ready:
             self._come_back()
@@ -58,7 +58,7 @@ class ChannelClient(EdgeContext):
         node.loop.call_soon(self._listen, node)
 
     def calm(self) -> None:
-        """Stays where it is from now on."""
+        """Stops moving between nodes."""
         self._is_calm = True
 
     def lost(self, node: SimulatedNode) -> None:
@@ -68,19 +68,19 @@ class ChannelClient(EdgeContext):
 
     @property
     def is_listening(self) -> bool:
-        """Whether a node has said that it listens."""
+        """Whether a node has confirmed the subscription."""
         return self._session is not None and self._session.opened_ns is not None
 
     # --- what the node does
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str]]) -> None:
-        """From here on it listens."""
+        """Records that the node has confirmed the subscription."""
         del initial_metadata
         if self._session is not None:
             self._session.opened_ns = self._scheduler.now_ns
 
     async def write(self, message: Any) -> None:
-        """A message came; the client may go with it."""
+        """Records a message. Afterwards the client may disconnect."""
         if self._session is None:
             return
         number = payloads.decode(message.value.type_url, message.value.value)

@@ -1,4 +1,4 @@
-"""The workload of workflows and channels in one run: clients, actors, listeners, final states."""
+"""The workload of workflows and topics in one run: clients, actors, subscribers and final states."""
 
 import random
 from collections.abc import Collection, Mapping
@@ -24,10 +24,10 @@ CLERK_KEY: Final = EntryKey(CLERK.system, CLERK.name, SET)
 
 
 class FlowWork(Workload):
-    """What a run has of workflows and channels.
+    """The workflow and topic workload of a run.
 
     Attributes:
-        book: gets all that happens.
+        book: the recorded history.
     """
 
     def __init__(
@@ -65,14 +65,14 @@ class FlowWork(Workload):
         FlowHandlers(node, book=self.book, scheduler=self._scheduler).declare(system)
 
     def start(self) -> None:
-        """The clients begin."""
+        """Starts the clients."""
         for client in self._clients:
             client.start()
         for ear in self._ears:
             ear.start()
 
     def stop(self) -> None:
-        """Faults are over: no new errands but those of the roll call."""
+        """Stops the clients, and starts the final broadcasts that every subscriber must receive."""
         for client in self._clients:
             client.stop()
         for ear in self._ears:
@@ -86,7 +86,7 @@ class FlowWork(Workload):
             ear.lost(node)
 
     def unfinished(self) -> list[str]:
-        """Broadcasts that are still to be heard; they begin at the heal, and the steady time is enough for them."""
+        """Reports unanswered calls, and final broadcasts that a subscriber has not received yet."""
         if any(errand.outcome is Outcome.OPEN for errand in reversed(self.book.errands)):
             return ["the answer to an errand is awaited"]
         return self._roll.missing()

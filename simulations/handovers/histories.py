@@ -159,7 +159,7 @@ class HandoverMesh:
             self._link(one, other)
 
     def _join(self) -> None:
-        """A node begins with nothing, and a link to one of the others."""
+        """Starts an empty node and links it to one of the others."""
         if self._joining:
             peer = self.rng.choice(list(self.replicas))
             name = self._joining.pop(0)

@@ -45,7 +45,7 @@ class FuzzFailure(Exception):
 
 @dataclass(frozen=True, slots=True)
 class BlockResult:
-    """The result of one block: packets sent and rejected, members admitted, and resident memory afterwards."""
+    """The result of one block of fuzzed packets: packets sent and rejected, members admitted, resident memory."""
 
     block: int
     packets: int
@@ -78,7 +78,7 @@ def run_blocks(*, packets: int, seed: int, first_block: int = 0) -> Iterator[Blo
 
 
 class _Block:
-    """One block: a plain machine and a keyed one."""
+    """Feeds one seeded block of packets to two SWIM state machines, one without a key and one with a key."""
 
     def __init__(self, seed: int, block: int) -> None:
         self._where = f"seed {seed}, block {block}"
@@ -234,7 +234,7 @@ class Packets:
 
 
 def flood(*, members: int, members_max: int, real: int = 16) -> dict[str, Any]:
-    """Announces that many synthetic members to a machine that knows some real ones.
+    """Announces many synthetic members to a SWIM state machine that knows some real members.
 
     Raises:
         FuzzFailure: the cap was exceeded, or a real member is gone.

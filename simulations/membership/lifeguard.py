@@ -55,7 +55,7 @@ VARIANTS: Final[Mapping[str, SwimConfig]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LifeguardOptions:
-    """The grid: every combination of C, D and I is one point, run once for each seed and variant.
+    """The experiment's parameters. Each combination of C, D and I is run once for each seed and variant.
 
     Attributes:
         members: size of the cluster.
@@ -84,7 +84,7 @@ class LifeguardOptions:
             raise ValueError(f"seconds above 0 and at least one seed expected, got {self.seconds}, {self.seeds}")
 
     def points(self) -> Iterator["Point"]:
-        """Every run to be made, those of one place in the grid next to each other."""
+        """Yields all runs of the experiment. Runs with the same C, D and I are adjacent."""
         places = itertools.product(self.concurrent, self.durations_s, self.intervals_s, self.seeds, VARIANTS)
         for concurrent, duration_s, interval_s, seed, variant in places:
             yield Point(
@@ -94,7 +94,7 @@ class LifeguardOptions:
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """One run; see `LifeguardOptions`."""
+    """The parameters of one run of the experiment; see `LifeguardOptions`."""
 
     variant: str
     members: int
@@ -108,7 +108,7 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """What came out of one run.
+    """The false positives and detection time of one run of the experiment.
 
     Attributes:
         false_positives: declarations of death about members that never stopped.
@@ -124,7 +124,7 @@ class Counts:
 
 
 def run_point(point: Point) -> Counts:
-    """Runs one point."""
+    """Runs the experiment with one combination of parameters."""
     world = World(point.seed, config=VARIANTS[point.variant])
     nodes = world.settle(point.members)
     stopping = world.stream("anomaly").sample(nodes, point.concurrent)
@@ -156,7 +156,7 @@ def run_point(point: Point) -> Counts:
 
 
 def run_points(points: Sequence[Point], *, jobs: int) -> Iterator[tuple[Point, Counts]]:
-    """Runs points, spread over processes; in the order of the points."""
+    """Runs the parameter combinations in worker processes, and returns the results in the same order."""
     if jobs == 1:
         yield from ((point, run_point(point)) for point in points)
         return

@@ -66,7 +66,7 @@ class Crash:
 
 @dataclass(slots=True)
 class _Watch:
-    """Sees one crash through the events of the others."""
+    """Records when the other members probe, suspect and declare dead one crashed member."""
 
     world: World
     victim: str
@@ -100,7 +100,7 @@ class _Watch:
 
 
 def measure(size: int, options: ScaleOptions) -> dict[str, Any]:
-    """The figures of one size."""
+    """Measures traffic and failure detection times for one cluster size."""
     world = World(options.seed, config=LAN)
     world.settle(size)
     world.run(QUIET_PERIODS * LAN.probe_interval_s)
@@ -119,7 +119,7 @@ def measure(size: int, options: ScaleOptions) -> dict[str, Any]:
 
 
 def _crashes(world: World, size: int, options: ScaleOptions) -> list[Crash]:
-    """Crashes one after the other; a fresh cluster when a sixteenth is gone, so that its size stays what it is."""
+    """Crashes members one at a time. Starts a fresh cluster when a sixteenth is gone, to keep its size steady."""
     crashes: list[Crash] = []
     gone = 0
     for trial in range(options.trials):
@@ -149,7 +149,7 @@ def _crash(world: World, trial: int) -> Crash:
 
 
 def _medians(crashes: Sequence[Crash]) -> dict[str, Any]:
-    """Median and mean of each time over the crashes in which it came about, and in how many it did not."""
+    """Returns each detection time's median and mean, and the number of crashes for which it is missing."""
     figures: dict[str, Any] = {}
     for name in Crash.__dataclass_fields__:
         values = [value for crash in crashes if (value := getattr(crash, name)) is not None]
@@ -162,7 +162,7 @@ def _medians(crashes: Sequence[Crash]) -> dict[str, Any]:
 
 
 def analytic(members: int, config: SwimConfig = LAN) -> dict[str, float]:
-    """Expected times after a crash, in seconds from it; see the theory above."""
+    """Returns the expected detection times in seconds after a crash; the module docstring derives them."""
     period_s = config.probe_interval_s
     first_probe_s = period_s * (members - 1) / members
     first_suspicion_s = first_probe_s + period_s

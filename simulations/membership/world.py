@@ -37,7 +37,7 @@ Observer = Callable[["Node", Event], None]
 
 
 class Node:
-    """A member and what the world knows of it.
+    """A simulated member: its SWIM state machine and its process state.
 
     Attributes:
         name: as the others know it.
@@ -72,7 +72,7 @@ class Blocked:
 
 
 class World:
-    """All members of one run; a function of its arguments.
+    """A simulated cluster of SWIM members. Equal arguments give an equal run.
 
     Args:
         seed: decides everything.
@@ -127,7 +127,7 @@ class World:
         return node
 
     def settle(self, members: int) -> list[Node]:
-        """Starts members of which each knows all others, as if they had been together for long.
+        """Starts members that all know each other, as in a cluster that has long converged.
 
         Entries are put into the tables directly: joining a thousand members one by one would take longer than all
         that is to be measured afterwards. They are values, so that all tables share them.
@@ -322,7 +322,7 @@ class World:
         self._call(node, partial(node.swim.receive, data, source, now_ns=self.now_ns))
 
     def _later(self, node: Node, step: Callable[[], None]) -> None:
-        """Pieces of streams all take the same time, and so keep their order."""
+        """Delivers stream data after a fixed delay, which preserves its order."""
         self._scheduler.after(DELAY_NS_MAX, partial(self._input, node, step))
 
     def _open(self, node: Node, stream: StreamId, destination: Endpoint, data: bytes) -> None:

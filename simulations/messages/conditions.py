@@ -38,7 +38,7 @@ class Conditions:
         self.scheduler.after(SAMPLE_NS, again)
 
     def is_member(self, node: SimulatedNode) -> bool:
-        """Returns whether a node is in the mesh that lasts. Before that it may have bootstrapped a mesh of its own."""
+        """Returns whether a node's voter list has most of the run's nodes. Before that it may be in its own mesh."""
         return 2 * len(node.replica.voters(MESH_SYSTEM)) > len(self.mesh.names)
 
     def ready(self) -> list[SimulatedNode]:
@@ -46,7 +46,7 @@ class Conditions:
         return [node for node in self.mesh.nodes.values() if node.is_ready]
 
     def has_lasted(self, node: str, since_ns: int) -> bool:
-        """Returns whether work that a node accepted must last: its disk was not lost since, nor a majority's data."""
+        """Returns whether work that a node accepted must survive the run's disk losses."""
         later = [name for name, lost_ns in self.history.wipes if lost_ns >= since_ns]
         return not later or (node not in later and len(self.history.wipes) == 1)
 
@@ -65,7 +65,7 @@ class Conditions:
 
 
 def stored_messages(node: SimulatedNode) -> Iterator[tuple[Group, Message]]:
-    """Yields the durable messages in a node's blocks."""
+    """Yields the durable messages that a node stores."""
     for key in node.replica.message_blocks():
         view, group = node.replica.read(key), group_of(key)
         for element in () if view is None else view.store.keys:

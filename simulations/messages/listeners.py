@@ -58,7 +58,7 @@ WAITED_NS: Final = MISSING_NS_MAX * 1_000_000 // (1_000_000 + DRIFT_PPM_MAX)
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """A run of a handler that ended well.
+    """A successful run of a subscriber's handler.
 
     Attributes:
         actor: whose.
@@ -76,7 +76,7 @@ class Taken:
 
 
 class MessageWork(Workload):
-    """Clients that publish by an actor, and the listeners.
+    """The workload of durable messages: clients that publish through an actor, and the subscribing actors.
 
     Attributes:
         taken: what handlers did, in order.
@@ -170,7 +170,7 @@ class MessageWork(Workload):
         self._look()
 
     def _look(self) -> None:
-        """A message that has left a node's blocks never comes back to them."""
+        """Checks that a message that a node has removed is never stored there again."""
         for name, node in self._mesh.nodes.items():
             if node.is_ready:
                 there = {head_of(element)[1] for view in _blocks(node) for element in view.store.keys}

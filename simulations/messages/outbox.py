@@ -50,7 +50,7 @@ DUE_AT_ONCE: Final = datetime.fromtimestamp(WALL_BASE_MS / 1_000, UTC)
 
 @dataclass(slots=True)
 class Sale:
-    """One call of the kiosk. `acknowledged_ns` is None unless the client got a reply."""
+    """One call of the publishing actor `kiosk`. `acknowledged_ns` is None unless the client got a reply."""
 
     node: str
     invoked_ns: int
@@ -60,13 +60,14 @@ class Sale:
 
 
 class OutboxWork(Workload):
-    """The clients of the kiosk, and the checks."""
+    """The outbox workload: clients of a stateless actor that publishes and makes durable calls, and the checks."""
 
     def __init__(self, conditions: Conditions) -> None:
         self._conditions = conditions
         self._scheduler = conditions.scheduler
         self._sales: list[Sale] = []
-        # By node and number: when the node first had the message, and when `books` last ran for it there.
+        # By node and number: when the node first had the message, and when the subscriber `books` last ran for it
+        # there.
         self._arrived_ns: dict[tuple[str, int], int] = {}
         self._booked: dict[int, tuple[str, int]] = {}
         self._clients = [

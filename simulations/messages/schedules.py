@@ -67,7 +67,7 @@ class ScheduleWork(Workload):
 
     @property
     def _is_checked(self) -> bool:
-        """Whether most clocks were right, the schedule has run in the mesh that lasts, and no disk was lost."""
+        """Whether most clocks were right, the schedule has run at a node that joined the mesh, and no disk was lost."""
         if not self._runs or len(self._wrong) > 1 or len(self._conditions.mesh.names) < 3:
             return False
         return self._has_run_in_mesh and not self._conditions.history.wipes

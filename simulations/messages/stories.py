@@ -23,7 +23,7 @@ def _losing_repairs(node: SimulatedNode) -> Iterator[None]:
 
 
 def publisher_restarts_before_its_push(seed: int) -> list[str]:
-    """The first message after a restart is pushed while the last message before it still waits for a repair."""
+    """A node's first message after a restart reaches a peer that still lacks its last message before the restart."""
     options = ReplicationOptions(expected_nodes=3, push_tree=False)
     plan = RunPlan(
         seed=seed,

@@ -121,7 +121,7 @@ class SubscriptionWork(Workload):
             self._publish_at_once(other)
 
     def _publish_at_once(self, node: SimulatedNode) -> None:
-        """Publishes a letter at a moment when a node is likely to lack a subscription."""
+        """Publishes to the topic `letters` at a moment when a node is likely to lack a subscription."""
         if self._is_running:
             node.loop.call_soon(lambda: node.loop.create_task(self._send(node, LETTERS)))
 

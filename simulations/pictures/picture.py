@@ -16,7 +16,7 @@ Line = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Band:
-    """A state of a node that lasts.
+    """A period in which a node was down, partitioned or slow, drawn on the node's lane (its row).
 
     Attributes:
         node: on whose lane.
@@ -111,12 +111,12 @@ class Picture:
     moments: list[Moment] = field(default_factory=list)
 
     def broken(self) -> list[Operation]:
-        """The calls that failures name."""
+        """The calls that the run's failure messages mention."""
         return [operation for operation in self.operations if operation.mark == "broken"]
 
 
 def picture_of(header: Header, lines: Sequence[Line]) -> Picture:
-    """Works out the picture of a trace."""
+    """Builds the drawable content of a run from its trace."""
     end_ns = max((line["t"] for line in lines), default=0)
     return Picture(
         header=header,
@@ -258,7 +258,7 @@ def _mark(header: Header, line: Line) -> str:
 
 
 def _asked(operations: str) -> str:
-    """`(Operation(name='add', arguments=('e1',)),)` as a reader would write it."""
+    """Formats the repr of operations, such as `(Operation(name='add', arguments=('e1',)),)`, for a label."""
     if operations == "()":
         return "read"
     parts = operations.removeprefix("(").removesuffix(")").split("Operation(name='")[1:]

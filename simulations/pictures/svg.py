@@ -48,13 +48,13 @@ def svg_of(picture: Picture, window: Window) -> str:
 
 
 class _Canvas:
-    """One drawing: where things are, and the parts that are done."""
+    """An SVG drawing in progress: its layout, and the elements drawn so far."""
 
     def __init__(self, picture: Picture, window: Window) -> None:
         self._picture = picture
         self._window = window
         shown = min(FAILURES_SHOWN, len(picture.header.failures))
-        # For each y position, where the last label of a broken call ends.
+        # For each y position, where the last label of a call that violated a guarantee ends.
         self._red_until: dict[float, float] = {}
         self._top = 62 + ROW * shown + ROW * MOMENT_ROWS
         self._bottom = self._top + LANE * len(picture.nodes)

@@ -59,12 +59,12 @@ _CRC_BYTES: Final = 5
 
 
 class TraceFileError(ValueError):
-    """A file is no trace."""
+    """The file is not a valid trace."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Header:
-    """What a run was, and what became of it.
+    """The first line of a trace file: the run's parameters and result.
 
     Attributes:
         seed: which run.
@@ -88,7 +88,7 @@ class Header:
 
 
 class TraceRecorder:
-    """An observer that keeps the notes of one run, within bounds.
+    """An observer that keeps a limited number of a run's trace events (notes).
 
     Args:
         failures: what the run is known to fail with; decides what is kept of a run that is too long.
@@ -104,7 +104,7 @@ class TraceRecorder:
         }
 
     def __call__(self, note: Note) -> None:
-        """Takes a note."""
+        """Records a trace event."""
         self._count += 1
         line = as_fields(note)
         if note.kind == "call" and line["number"] in self.calls:
@@ -156,12 +156,12 @@ class _Window:
 
 
 def named_calls(failures: Iterable[str]) -> tuple[int, ...]:
-    """Numbers of the calls that checkers name in their sentences."""
+    """Returns the numbers of the calls that the failure messages mention."""
     return tuple(sorted({int(number) for text in failures for number in _NAMED.findall(text)}))
 
 
 def as_fields(note: Note) -> dict[str, Any]:
-    """A note as an object of JSON."""
+    """Converts a trace event to a JSON object."""
     names = _FIELDS.get(note.kind)
     if names is None:
         prefix = note.kind.partition(".")[0]
@@ -182,7 +182,7 @@ def as_fields(note: Note) -> dict[str, Any]:
 
 
 def write(path: Path, header: Header, lines: Iterable[dict[str, Any]]) -> None:
-    """Writes a trace; a file of that name is replaced only by a whole one."""
+    """Writes a trace file, replacing an existing file atomically."""
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(path.name + ".part")
     try:

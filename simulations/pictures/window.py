@@ -27,7 +27,7 @@ class Window:
 
 
 def window_of(picture: Picture, around: str | None, seconds: float | None) -> Window:
-    """The window that was asked for.
+    """Returns the time window that the command's options select.
 
     Args:
         picture: of the whole run.
@@ -57,7 +57,7 @@ def window_of(picture: Picture, around: str | None, seconds: float | None) -> Wi
 
 
 def arrows_in(picture: Picture, window: Window, most: int) -> tuple[list[Arrow], int]:
-    """The messages to draw, and how many are left out: those nearest to the broken call, or to the begin, are kept."""
+    """Returns the messages to draw and the number omitted. Keeps those nearest to the violating call, or the start."""
     inside = [arrow for arrow in picture.arrows if window.meets(arrow.sent_ns, arrow.came_ns or arrow.sent_ns)]
     centre_ns = window.begin_ns
     for operation in picture.broken():

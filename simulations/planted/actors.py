@@ -75,7 +75,7 @@ def leave_later_calls_to_their_owner(patch: Patch) -> None:
 
 
 def keep_one_loser(patch: Patch) -> None:
-    """Every losing sibling is saved under its own key."""
+    """Every losing sibling (a concurrent value that lost) is saved under its own key."""
 
     def save_sibling(stamp: str, sibling: OpaqueState) -> Operation:
         del stamp
@@ -122,14 +122,14 @@ def busy(plan: RunPlan, **changes: Any) -> RunPlan:
 
 
 def mesh_is_split(plan: RunPlan) -> RunPlan:
-    """Partitions that last until each side declares the other dead, with clients on both sides."""
+    """Biases a run to partitions that last until each side declares the other dead, with clients on both sides."""
     faults = FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS)
     plan = replace(plan, faults=faults, hostile=None, stays_down=False)
     return busy(plan, later=0.0, handler_ns_max=MILLISECOND_NS, stickiness=1.0, clients=8)
 
 
 def owners_change(plan: RunPlan) -> RunPlan:
-    """Nodes come and go while handlers wait."""
+    """Biases a run to nodes that come and go while handlers wait."""
     faults = replace(plan.faults, crashes=12, disk_losses=0.0, down_ns_max=3 * SECOND_NS, partitions=2, joins=4)
     return busy(replace(plan, faults=faults), later=0.0, turns_waiting=1.0, handler_ns_max=SECOND_NS)
 

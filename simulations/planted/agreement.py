@@ -39,7 +39,7 @@ def forget_promises_in_a_crash(patch: Patch) -> None:
 
 
 def show_the_latest_by_the_clock(patch: Patch) -> None:
-    """Rule `stamp`: of several writes the one with the greatest stamp is read."""
+    """Rule `stamp`: a read returns the write that is latest by ballot, not by wall clock."""
     patch.setattr(registers, "_stamp", lambda value: b"")
 
 
@@ -49,7 +49,7 @@ def lose_what_was_written_before_the_agreement(patch: Patch) -> None:
 
 
 def watch_the_latest_by_the_clock(patch: Patch) -> None:
-    """A watch shows what a read does, whoever asks."""
+    """A watch shows the same value as a read, not the latest write by wall clock."""
     patch.setattr(Entry, "value", lambda self: plain(self.data_type.value(self.store)))
 
 
@@ -96,7 +96,7 @@ def read_what_a_majority_has(patch: Patch) -> None:
 
 
 def keep_operation_ids_beside_the_value(patch: Patch) -> None:
-    """Rule `ids`: the ids of operations are in the value, and are lost with it."""
+    """Rule `ids`: operation ids are stored inside the register's value, so they are discarded if that value loses."""
     done: set[str] = set()
 
     def with_operation(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:

@@ -74,7 +74,7 @@ def remove_at_the_end_of_the_old_life(patch: Patch) -> None:
 
 
 def let_a_new_voter_answer_for_another(patch: Patch) -> None:
-    """A poll is repeated if the voter list grew, because a new voter may have answered in place of a missing voter."""
+    """An expiry poll is repeated if the voter list grew, because a new voter may have answered for a missing voter."""
 
     def on_result(self: Polls, poll: Poll, error: str | None) -> None:
         original(self, poll._replace(voters=self._quorum.voters.of(poll.system)), error)
@@ -90,7 +90,7 @@ def confirm_what_was_overtaken(patch: Patch) -> None:
 
 
 def let_two_take_one_seat(patch: Patch) -> None:
-    """Once a node has been promised a later ballot for a value, no voter confirms the write of an earlier one."""
+    """Once a higher ballot is promised for a register, no voter confirms a write under a lower ballot."""
     confirm_what_was_overtaken(patch)
 
 
@@ -117,7 +117,7 @@ def forget_promises_of_old_locks(patch: Patch) -> None:
 
 
 def write_on_without_a_number(patch: Patch) -> None:
-    """A node that exhausts a ballot's numbers (here two) takes a new ballot, to avoid the next ballot's range."""
+    """A node that exhausts a ballot's version numbers (here two) takes a new ballot, so that versions stay unique."""
     patch.setattr(register_updates, "version_of", lambda ballot, number: ballot.counter * 2 + number)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
@@ -166,7 +166,7 @@ def sessions_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def touches_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Baskets with a TTL of seconds, which are extended on all sides of partitions."""
+    """Biases a run to sets with a TTL of seconds, which are extended on all sides of partitions."""
     return with_blackbox(plan, BlackBoxPlan(promises=("touched_lives",)), random.Random(plan.seed))
 
 
@@ -180,7 +180,7 @@ def actors_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def seats_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Seats that change holder on all sides of partitions."""
+    """Biases a run to linearizable registers that are written on all sides of partitions."""
     blackbox = BlackBoxPlan(promises=("seats_in_order",), think_ns_mean=100 * MILLISECOND_NS, targets=1)
     return with_blackbox(plan, blackbox, random.Random(plan.seed))
 

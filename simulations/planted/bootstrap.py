@@ -13,12 +13,12 @@ from simulations.planted.replication import Planted
 
 
 def join_as_a_mesh_of_several(patch: Patch) -> None:
-    """Rule `apart`: a single-node mesh yields before it links with other nodes."""
+    """Rule `apart`: a single-node mesh yields (dissolves itself) before it links with other nodes."""
     patch.setattr(BootstrapStatus, "yields_to", lambda self, other: False)
 
 
 def have_several_give_way_to_one(patch: Patch) -> None:
-    """Rule `single`: only a node that is alone on its voter list yields."""
+    """Rule `single`: only a node that is alone on its voter list gives up its mesh to join another."""
 
     def yields_to(self: BootstrapStatus, other: BootstrapStatus) -> bool:
         return original(other, self)
@@ -33,7 +33,7 @@ def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
-    """Rule `anew`: a node that yielded counts toward quorum only after it has caught up with its new mesh."""
+    """Rule `anew`: a node that gave up its own mesh counts toward quorum only after catching up with its new mesh."""
     given_way: set[Recovery] = set()
 
     def reset(self: Recovery) -> None:
@@ -51,7 +51,7 @@ def count_at_once_after_giving_way(patch: Patch) -> None:
 
 
 def go_on_with_what_was_under_way(patch: Patch) -> None:
-    """Rule `over`: a node that yields ends its operations in flight, for both voters and callers."""
+    """Rule `over`: a node that gives up its own mesh ends its operations in flight, for both voters and callers."""
     patch.setattr(Coordinator, "end_claims", lambda self: None)
     patch.setattr(Runtime, "prepare_to_join", lambda self: None)
 

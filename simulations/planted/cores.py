@@ -32,7 +32,7 @@ from simulations.world.machines import Machine
 
 
 def keep_the_lesser_sum(patch: Patch) -> None:
-    """Of two sums of one replica, the greater wins, because it includes the smaller."""
+    """Of two running sums of one replica in a counter, the greater wins, because it includes the smaller."""
 
     def absorb(self: PNCounter, store: Any, context: CausalContext, delta: Any) -> Any:
         before = {dot >> DOT_BITS: pair for dot, pair in store.items()}
@@ -60,7 +60,7 @@ def remove_without_a_context(patch: Patch) -> None:
 
 
 def guess_the_model_of_a_push(patch: Patch) -> None:
-    """A push whose reference push did not arrive is dropped, and never decoded against another reference."""
+    """A compressed push is dropped if the earlier push that it was compressed against did not arrive."""
 
     def restored(self: Incoming, payload: bytes) -> Any:
         if payload[-4:] not in self._references and self._references:
@@ -77,7 +77,7 @@ def keep_what_was_removed_before_a_handover(patch: Patch) -> None:
 
 
 def leave_the_last_word_to_an_earlier_run(patch: Patch) -> None:
-    """Peers learn a node's current offers, whatever time its clock showed before."""
+    """Peers learn which actors a node hosts now, whatever time its clock showed before its restart."""
     patch.setattr(Announcer, "_contradict", lambda self: None)
 
 

@@ -45,7 +45,7 @@ def broadcast_before_the_effects(patch: Patch) -> None:
 
 
 def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
-    """If a later step of a route fails, the first turn has still taken effect and is not reported as not applied."""
+    """If a later step of a pipe or forward fails, the call is not reported as not applied: its first turn ran."""
 
     def settle(self: WorkflowRunner) -> None:
         out = self._caller.out
@@ -60,7 +60,7 @@ def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
 
 
 def forget_how_far_a_route_has_come(patch: Patch) -> None:
-    """A circle of forwards ends."""
+    """A cycle of forwarded calls ends at the hop limit."""
 
     def route(self: WorkflowRunner, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
         extra = turn.call[6]
@@ -104,7 +104,7 @@ def let_instances_be_deaf(patch: Patch) -> None:
 
 
 def errands_all_the_time(plan: RunPlan) -> RunPlan:
-    """Clients that hardly pause, with little beside them."""
+    """Biases a run to workflow clients that hardly pause, with little other load."""
     flows = FlowPlan(clients=4, think_ns_mean=50 * MILLISECOND_NS, rings=0.01, ears=3, instances=2)
     workload = replace(plan.workload, clients=1, padding=0, levels=0.0, overload_clients=0)
     return replace(plan, flows=flows, workload=workload, state=None, hostile=None, hostless=min(1, plan.hostless))

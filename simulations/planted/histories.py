@@ -17,7 +17,7 @@ from simulations.planted.replication import Planted
 
 
 def write_events_behind_their_state(patch: Patch) -> None:
-    """An event is part of the value that its turn writes."""
+    """A history event is stored atomically with its turn's state."""
     waiting: dict[int, tuple[Any, Any]] = {}
 
     def late_recorded(history: Lineage, call: Any, emitted: Any, *, ballot: Any, **rest: Any) -> Lineage:
@@ -42,7 +42,7 @@ def copy_events_before_they_count(patch: Patch) -> None:
 
 
 def put_events_beside_after_they_left(patch: Patch) -> None:
-    """Archived events leave the value in the same replication event."""
+    """One replication event both archives history events and removes them from the actor's state."""
 
     def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         after, beside = original(self, replica, state, tail)

@@ -35,12 +35,12 @@ def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
 
 
 def take_over_jobs_right_after_healing(patch: Patch) -> None:
-    """A node acts only on failures that it has observed while it was current, and that a majority confirms."""
+    """A node takes over a job only for a failure that it saw while caught up, and that a majority confirms."""
     patch.setattr(Failover, "_has_failed", lambda self, node: self._lease.is_current and self.is_missing(node))
 
 
 def cancel_the_local_jobs_of_other_nodes(patch: Patch) -> None:
-    """Only its owner decides a job that was accepted without a majority."""
+    """Only the owner of a job that was accepted without a majority decides its outcome."""
     patch.setattr(Failover, "is_protected", lambda self, job: False)
 
 
@@ -116,7 +116,7 @@ def stall_the_queue_after_a_cancelled_job(patch: Patch) -> None:
 
 
 def blame_every_job_for_a_crash(patch: Patch) -> None:
-    """A crash counts only against the only job, or the only suspect, of its host."""
+    """A host's crash is blamed on a job only if it was the only job there, or the only one suspected of a crash."""
     original = Attempts._crashed
 
     def crashed(self: Attempts, jobs: Sequence[tuple[Record, Job]]) -> None:

@@ -55,7 +55,7 @@ def note_each_try_in_the_message(patch: Patch) -> None:
 
 
 def take_a_message_from_all_groups(patch: Patch) -> None:
-    """Each group removes a message of its own."""
+    """Each consumer group removes only its own copy of a message."""
 
     def ended(self: Dispatcher, run: _Run, answer: CallFailure | str) -> None:
         original(self, run, answer)
@@ -143,7 +143,7 @@ def expire_a_block_with_its_first_message(patch: Patch) -> None:
 
 
 def take_a_backlog_block_by_block(patch: Patch) -> None:
-    """An ordered listener takes its backlog by position, also within a block."""
+    """An ordered subscriber gets its backlog in publishing order, also within one stored block of messages."""
 
     def push(self: Backlog, block: EntryKey, elements: Mapping[bytes, Any]) -> None:
         for element in elements:
@@ -163,12 +163,12 @@ def give_all_messages_to_one_consumer(patch: Patch) -> None:
 
 
 def claim_occurrences_by_the_own_clock(patch: Patch) -> None:
-    """Occurrences are claimed by the voters' median clock."""
+    """Cron occurrences become due by the voters' median clock."""
     patch.setattr(Kernel, "agreed_ms", property(lambda kernel: kernel.wall_ms))
 
 
 def messages_all_the_time(plan: RunPlan) -> RunPlan:
-    """Clients that hardly pause, with little beside them."""
+    """Biases a run to publishers that hardly pause, with little other load."""
     workload = replace(plan.workload, clients=1, padding=0, levels=0.0, overload_clients=0)
     messages = MessagePlan(clients=4, think_ns_mean=100 * MILLISECOND_NS)
     return replace(plan, messages=messages, workload=workload, flows=None, state=None, blackbox=None, hostile=None)

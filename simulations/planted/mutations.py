@@ -38,7 +38,7 @@ SECONDS: Final = 20.0
 NODES: Final = 4
 SEEDS_MAX: Final = 40
 TRIES: Final = 3
-# Attempts start far enough apart to share no seed.
+# Distance between the first seeds of a bug's attempts, so that attempts share no seed.
 STRIDE: Final = 1000
 
 BUGS: Final = (
@@ -63,7 +63,7 @@ BUGS: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Catch:
-    """What became of one planted bug.
+    """The result of trying to catch one planted bug.
 
     Attributes:
         name: of the bug.
@@ -117,7 +117,7 @@ def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, st
 
 
 def try_all(names: Sequence[str] = (), *, tries: int = TRIES, jobs: int = 1) -> Iterator[Catch]:
-    """Tries all planted bugs, or those that are named; the results come as they are there."""
+    """Tries all planted bugs, or the named bugs, and yields each result when it is ready."""
     chosen = [planted.plant.__name__ for planted in BUGS if not names or planted.plant.__name__ in names]
     if jobs == 1:
         yield from (try_one(name, tries) for name in chosen)

@@ -42,7 +42,7 @@ def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
 
 
 def keep_calls_before_their_turn_counts(patch: Patch) -> None:
-    """Only outbox calls that a majority has confirmed are relayed."""
+    """An outbox call is passed to the scheduler only after a majority has confirmed it."""
 
     def write(replica: Replica, activation: Activation, state: OpaqueState, history: Lineage, **given: Any) -> Any:
         return write_state(replica, activation, state, history, **given, relayed=history.calls)
@@ -51,7 +51,7 @@ def keep_calls_before_their_turn_counts(patch: Patch) -> None:
 
 
 def keep_calls_after_they_left_their_state(patch: Patch) -> None:
-    """A relayed call leaves the value in the same replication event."""
+    """One replication event both passes an outbox call to the scheduler and removes it from the actor's state."""
     memory: dict[Activation, list[DurableCall]] = {}
 
     def write(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:

@@ -24,7 +24,7 @@ def take_events_as_they_come(patch: Patch) -> None:
 
 
 def store_offsets_under_method_names(patch: Patch) -> None:
-    """A renamed handler continues its track."""
+    """A projection's renamed handler continues from its previous offsets."""
     patch.setattr(projection_tracks, "_RULES", projection_tracks._RULES[:1])
     patch.setattr(projection_tracks, "_overlap", lambda _track, _handler: False)
 

@@ -65,7 +65,7 @@ def show_reads_before_sync(patch: Patch) -> None:
 
 
 def compress_contexts_to_their_maximum(patch: Patch) -> None:
-    """A context never holds a dot that was not added: gaps stay gaps."""
+    """A causal context never holds a dot that was not added, so its gaps are preserved."""
 
     def count_applied(self: Shard, event: Any) -> None:
         self.applied.add_run((event.first >> 44) << 44 | 1, event.last)
@@ -86,7 +86,7 @@ def repair_by_what_is_known(patch: Patch) -> None:
 
 
 def repair_without_base(patch: Patch) -> None:
-    """A repaired entry comes with the context that both sides share: else old dots of the receiver look concurrent."""
+    """A repaired entry is sent with the causal context that both sides share, or old dots would look concurrent."""
 
     def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)
@@ -107,7 +107,7 @@ def mark_unapplied_events_as_applied(patch: Patch) -> None:
 
 
 def repair_on_the_base_of_the_first_chunk(patch: Patch) -> None:
-    """The base is that of the entries as they are sent; see the scenario `removal_learnt_between_chunks`."""
+    """A repair chunk's causal context is as new as its entries; see the scenario `removal_learnt_between_chunks`."""
 
     def refresh(self: RepairSession) -> None:
         base = self._base
@@ -120,7 +120,7 @@ def repair_on_the_base_of_the_first_chunk(patch: Patch) -> None:
 
 
 def send_the_whole_context_with_a_part(patch: Patch) -> None:
-    """A context is absorbed only together with every entry that it covers: else entries still to come look removed."""
+    """A causal context is merged only with all entries that it covers, or entries still to come would look removed."""
 
     def own_dots(self: RepairSession, number: int) -> tuple[CausalContext, CausalContext]:
         return self.shard.known.copy(), self.shard.known.difference(self.shard.applied)
@@ -135,7 +135,7 @@ def never_repair(patch: Patch) -> None:
 
 
 def drop_deltas_of_removals(patch: Patch) -> None:
-    """A removal is an event like any other."""
+    """A removal is replicated like any other event."""
 
     def absorb(self: Shard, entry: Entry, delta: Any, ready: Any = None) -> Any:
         if entry.data_type.is_bottom(delta.store):
@@ -147,14 +147,14 @@ def drop_deltas_of_removals(patch: Patch) -> None:
 
 
 def reuse_replica_id_after_lost_state(patch: Patch) -> None:
-    """A new replica id at every start, whatever the disk says."""
+    """A node takes a new replica id at every start, whatever its disk holds."""
 
     def new_replica_id(self: SimulatedNode, *, is_fresh: bool) -> bytes:
         return self.name.encode().ljust(16, b".") if is_fresh else original(self, is_fresh=is_fresh)
 
     original = SimulatedNode._new_replica_id
     patch.setattr(SimulatedNode, "_new_replica_id", new_replica_id)
-    # Production has two guards of its own; a bug like this one would have got past both.
+    # Production has two checks against a reused replica id. Disable them, so that the checkers must find the bug.
     patch.setattr(Kernel, "check_own_dots", lambda self, shard, context, source: None)
     patch.setattr(Shard, "has_unissued_dots", lambda self, context: False)
 
@@ -165,7 +165,7 @@ def compute_turn_on_current_state(patch: Patch) -> None:
 
 
 def note_applied_at_the_end_of_a_checkpoint(patch: Patch) -> None:
-    """The stored applied set is from the start of a checkpoint, so it is never ahead of the stored entries."""
+    """A checkpoint stores the set of applied events from its start, so that set is never ahead of its entries."""
 
     def finish(self: Checkpoints) -> Any:
         self._marks = [
@@ -212,7 +212,7 @@ def break_ties_by_arrival(patch: Patch) -> None:
 
 
 def absorb_context_early(patch: Patch) -> None:
-    """A context is absorbed with the entries that it covers, because otherwise new dots would look removed."""
+    """A causal context is merged with the entries that it covers, because otherwise new dots would look removed."""
 
     def absorb(self: Shard, entry: Entry, delta: Any, *ready: Any) -> Any:
         self.known.update(delta.context)
@@ -234,12 +234,12 @@ def put_two_entries_under_one_dot(patch: Patch) -> None:
 
 
 def acknowledge_levels_with_one_disk(patch: Patch) -> None:
-    """A level counts as many disks as it says."""
+    """A write is acknowledged only when as many disks have it as its consistency level requires."""
     patch.setattr(coordinator, "needed_of", lambda level, voters, kernel: 1)
 
 
 def answer_well_after_a_failed_commit(patch: Patch) -> None:
-    """What will never be on disk is not acknowledged."""
+    """An update whose commit failed is not acknowledged."""
     patch.setattr(Replies, "commit_failed", lambda self, ticket, reason: self.committed(ticket))
 
 
@@ -257,7 +257,7 @@ def expire_each_by_its_own_clock(patch: Patch) -> None:
 
 
 def expire_by_the_first_word(patch: Patch) -> None:
-    """An expiry that was raised counts as it is now."""
+    """An entry whose TTL was extended expires at the new time."""
 
     def noted(self: Expiry, cell: Entry) -> None:
         before = dict(self._due)
@@ -282,7 +282,7 @@ def forget_to_log_what_may_wait(patch: Patch) -> None:
 
 
 def as_drawn(plan: RunPlan) -> RunPlan:
-    """An ordinary run."""
+    """Returns the plan unchanged."""
     return plan
 
 

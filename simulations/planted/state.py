@@ -36,7 +36,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def answer_reads_from_this_node(patch: Patch) -> None:
-    """A read at a level asks as many voters as it says."""
+    """A read asks as many voters as its consistency level requires."""
 
     def read(self: Coordinator, ticket: Any, key: Any, **rest: Any) -> None:
         original(self, ticket, key, **{**rest, "level": LOCAL})
@@ -46,7 +46,7 @@ def answer_reads_from_this_node(patch: Patch) -> None:
 
 
 def list_what_this_node_has(patch: Patch) -> None:
-    """A list at a level is joined from as many voters as it says, as a read of one entry is."""
+    """A list asks as many voters as its consistency level requires, as a read of one entry does."""
 
     async def read_range_at(self: ReplicaRequests, *_: Any, **__: Any) -> None:
         """Returns without asking any voter."""
@@ -91,7 +91,7 @@ def vote_for_the_disk_that_was_lost(patch: Patch) -> None:
 
 
 def take_tokens_for_reached(patch: Patch) -> None:
-    """A read with a token waits until this node has what the token holds."""
+    """A read with a session token waits until this node has applied the events that the token names."""
     patch.setattr(Tokens, "_is_reached", lambda self, waiting: True)
 
 
@@ -231,7 +231,7 @@ def _without_gaps(context: Any) -> Any:
 
 
 def load_entries_without_their_context(patch: Patch) -> None:
-    """A snapshot of a shard is its entries and its context: without it what was removed is unknown."""
+    """A shard's snapshot includes its causal context, because otherwise removals would be forgotten."""
 
     def load_shard_row(self: RowLoader, key: bytes, data: bytes) -> None:
         original(self, key, data)
@@ -250,7 +250,7 @@ _KINDS = ("write", "read", "follow", "batch", "scan", "once", "expire", "look", 
 
 
 def _asking(plan: RunPlan, **changes: Any) -> RunPlan:
-    """Mostly clients of the service, on wires and disks that hold nothing up."""
+    """Returns a plan with mostly clients of the `State` service, on a fast network and fast disks."""
     off = dict.fromkeys(_KINDS, 0.0)
     state = StatePlan(
         **{**off, "clients": 4, "think_ns_mean": 100 * MILLISECOND_NS, "readers": 0, "keys": 1, **changes}
@@ -329,7 +329,7 @@ def many_readers(plan: RunPlan) -> RunPlan:
 
 
 def short_memories(plan: RunPlan) -> RunPlan:
-    """Indexes that are trimmed constantly, while nodes are down or lose messages."""
+    """Biases a run to event indexes that are trimmed constantly, while nodes are down or lose messages."""
     plan = many_chunks(plan)
     replication: ReplicationOptions = replace(
         plan.replication,

@@ -21,12 +21,12 @@ from simulations.tasks import stories
 
 
 def start_tasks_without_a_lease(patch: Patch) -> None:
-    """Only a current node starts the tasks that it owns."""
+    """A node starts the durable calls that it owns only while it holds its lease."""
     patch.setattr(LeaseView, "state", property(lambda self: LeaseState.CURRENT))
 
 
 def compute_owners_from_the_members(patch: Patch) -> None:
-    """Ownership is recorded, and the hash only proposes owners."""
+    """The owner of a queue of durable calls is recorded; hashing over the members only proposes an owner."""
 
     def holds(self: Ownership, queue: Queue, *, is_busy: bool) -> bool:
         del is_busy
@@ -47,7 +47,7 @@ def transfer_a_busy_queue(patch: Patch) -> None:
 
 
 def take_over_by_the_own_view(patch: Patch) -> None:
-    """A takeover needs a majority that misses the owner."""
+    """A node takes over a queue only if a majority has lost contact with its owner."""
     patch.setattr(Ownership, "_may_replace", lambda self, owner: owner not in self._routes.reachable)
 
 
@@ -72,12 +72,12 @@ def ignore_the_stand_in(patch: Patch) -> None:
 
 
 def pin_no_task(patch: Patch) -> None:
-    """An opaque state remembers a task until a majority has its removal."""
+    """An opaque state pins (keeps) a durable call's operation id until a majority has the call's removal."""
     patch.setattr(TaskPins, "updated", lambda self, state, guard, pins, stamp: b"")
 
 
 def adopt_a_state_without_catching_up(patch: Patch) -> None:
-    """A node that finds pins dropped by another node fetches the removals of their tasks before it starts any task."""
+    """If another node dropped pinned operation ids, a node fetches their calls' removals before it starts any call."""
     patch.setattr(TaskPins, "_has_removals", lambda self, state, mark: True)
 
 
@@ -99,7 +99,7 @@ def trust_the_own_clock(patch: Patch) -> None:
 
 
 def charge_all_tasks_with_a_lost_host(patch: Patch) -> None:
-    """A host's death is charged to the only task, or the only suspect, in flight."""
+    """A host's crash is blamed on a call only if it was the only call in flight, or the only suspected call."""
 
     def failed(self: Dispatcher, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         del is_charged

@@ -117,7 +117,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
 
 
 def _maybe(rng: random.Random, probability: float, value: float) -> float:
-    """A value, or 0 when the knob is off. Draws once either way, so that knobs do not shift each other."""
+    """Returns a value, or 0 if the parameter is off. Draws either way, so that later parameters are unaffected."""
     return value if rng.random() < probability else 0.0
 
 
@@ -146,7 +146,7 @@ def _disk(rng: random.Random) -> DiskShape:
 
 
 def _faults(rng: random.Random, faulty_ns: int) -> FaultPlan:
-    # The ranges are for 90 s; a longer run gets more, so that hours of virtual time stay hours of faults.
+    # The ranges of fault counts are for 90 s. A longer run gets more faults, so that their rate stays the same.
     stretch = max(1.0, faulty_ns / (90 * SECOND_NS))
 
     def count(probability: float, most: int) -> int:
@@ -284,14 +284,14 @@ def _flows(rng: random.Random) -> FlowPlan | None:
 
 
 def _jobs(rng: random.Random) -> JobPlan | None:
-    """Jobs, in one run of four."""
+    """Draws the job workload for one run in four."""
     is_on = rng.random() < JOB_RUNS
     plan = JobPlan(job_ns_max=rng.choice((1, 30)) * SECOND_NS, limit=rng.choice((1, 4)))
     return plan if is_on else None
 
 
 def _messages(rng: random.Random) -> MessagePlan | None:
-    """Two of the workloads of messages and schedules, in two runs of five."""
+    """Draws two of the message and schedule workloads for two runs in five."""
     is_on = rng.random() < MESSAGE_RUNS
     plan = MessagePlan(think_ns_mean=rng.choice((1, 3)) * SECOND_NS, stickiness=rng.choice((0.0, 0.5, 1.0)))
     parts = tuple(sorted(rng.sample(("listeners", "outbox", "subscriptions", "schedules"), 2)))
@@ -300,7 +300,7 @@ def _messages(rng: random.Random) -> MessagePlan | None:
 
 
 def _blackbox(rng: random.Random) -> BlackBoxPlan | None:
-    """Black-box clients of the promises that the product keeps, in two runs of five; one of each kind."""
+    """Draws one black-box client of each default kind for two runs in five."""
     is_on = rng.random() < BLACKBOX_RUNS
     plan = replace(draw_blackbox(rng, chosen("")), clients=1, think_ns_mean=500 * MILLISECOND_NS)
     return plan if is_on else None

@@ -39,7 +39,7 @@ from gossip.rules import Rules
 
 
 class Mark(NamedTuple):
-    """A branch to reach.
+    """A coverage marker: a rare production branch that some seed must reach.
 
     Attributes:
         owner: the class.

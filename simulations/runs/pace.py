@@ -28,7 +28,7 @@ AREAS: Final = ("crdtmesh", "gossip", "simulations")
 
 
 def plan() -> RunPlan:
-    """Five busy nodes."""
+    """Returns the benchmark's plan: five busy nodes."""
     workload = WorkloadPlan(clients=6, think_ns_mean=100 * MILLISECOND_NS, levels=0.3, turns=0.5, stickiness=0.5)
     wires = PathShape(delay_ns_min=5 * MILLISECOND_NS, delay_ns_max=20 * MILLISECOND_NS, loss=0.05, reordering=0.05)
     return RunPlan(seed=1, nodes=NODES, faulty_ns=0, workload=workload, datagrams=wires, segments=wires)

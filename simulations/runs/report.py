@@ -49,7 +49,7 @@ class Report:
 
     @property
     def never_reached(self) -> list[str]:
-        """Markers that no seed hit."""
+        """The coverage markers (rare production branches) that no seed reached."""
         return [name for name in MARKS if not self._reached[name]]
 
     @property
@@ -59,7 +59,7 @@ class Report:
 
     @property
     def is_tame(self) -> bool:
-        """Whether a marker was never hit or a fault never happened, which weakens a result without failures."""
+        """Whether a coverage marker or a kind of fault never occurred, which weakens a result without failures."""
         return bool(self.never_reached or self.never_happened)
 
     def add(self, result: RunResult) -> None:

@@ -65,7 +65,7 @@ def write_trace(folder: Path, plan: RunPlan, result: RunResult, *, replay: str) 
 
 
 def hash_elsewhere(seed: int, options: RunOptions) -> str:
-    """The trace hash of a seed in a new process, whose strings hash differently."""
+    """Returns a seed's trace hash as computed in a new process with another string hash seed."""
     return elsewhere("simulations.runs.rerun", str(seed), json.dumps(asdict(options)))
 
 

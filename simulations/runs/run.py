@@ -59,7 +59,7 @@ GC_THRESHOLD: Final = 20_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunOptions:
-    """What may be set from outside. Equal options and an equal seed make an equal run.
+    """The options of a run that are not drawn from its seed. Equal options and an equal seed give an equal run.
 
     Attributes:
         seconds: virtual length of the faulty phase.
@@ -360,7 +360,7 @@ class Run:
             yield "nodes hold different bytes"
 
     def _unknown_offers(self) -> Iterator[str]:
-        """Yields the nodes that lack a peer's actor offers and so cannot route calls to that peer."""
+        """Yields the nodes that do not know which actors a peer hosts, and so cannot route calls to that peer."""
         nodes = self.cluster.nodes
         offering = {name for name, node in nodes.items() if node.is_ready and node.engine.hosts}
         for name, node in nodes.items():
@@ -446,9 +446,10 @@ def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
         plan = with_list_changes(with_blackbox(plan, draw_blackbox(rng, chosen(options.promises)), rng), rng)
         if streams.stream("plan", "additions").random() < ADDITIONS:
             plan = with_additions(plan)
-    # The production threshold, or a low one. Few entries of a run are large enough to be offloaded otherwise.
+    # The size from which work on an entry moves to a worker thread: the production value, or a low one, because few
+    # entries of a run would be large enough otherwise.
     bytes_min = streams.stream("plan", "apart").choice((OFFLOAD_BYTES_MIN, 2_000, 300))
-    # The production interval, or a longer one so that more happens while pushes wait.
+    # How long updates are batched before a push: the production value, or longer, so that more happens meanwhile.
     batch_ns = streams.stream("plan", "gathered").choice((PUSH_BATCH_NS, PUSH_BATCH_NS, 100_000_000))
     replication = replace(plan.replication, offload_bytes_min=bytes_min, push_batch_ns=batch_ns)
     plan = replace(plan, replication=replication)

@@ -1,4 +1,4 @@
-"""Compare-and-set on a seat that one person holds at a time, for the scenarios about new nodes."""
+"""Compare-and-set on a seat (a linearizable register that names its holder), for the scenarios about new nodes."""
 
 import asyncio
 from collections.abc import Mapping

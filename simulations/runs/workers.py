@@ -104,7 +104,7 @@ def cores() -> int:
 
 
 def _prepare() -> None:
-    """Makes a child ready for many runs."""
+    """Prepares a worker process for many runs."""
     # The parent ends the children; an interrupt of their own would only print tracebacks.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     collect_rarely()

@@ -1,4 +1,4 @@
-"""An isolated node with a slow disk grants a seat to bert, and then meets a mesh in which anna holds it.
+"""An isolated node with a slow disk grants a seat (a register) to bert, then meets a mesh in which anna holds it.
 
 It yields before its write is synced. If the pending write continued, the mesh's voters would confirm the event although
 bert's value lost there, and bert would be told that he holds the seat.

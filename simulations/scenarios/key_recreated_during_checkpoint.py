@@ -80,7 +80,7 @@ def _basket(replica: Replica) -> object:
 
 
 def _forgetful() -> _Node:
-    """A node whose last checkpoint wrote the basket with milk in it; since then it was emptied, and forgotten."""
+    """Returns a node whose last checkpoint has a set that was since emptied and trimmed from the index."""
     node = _Node()
     node.update(BASKET, "add", "milk")
     node.write(until_running=True)

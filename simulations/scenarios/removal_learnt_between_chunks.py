@@ -17,7 +17,7 @@ def run() -> list[str]:
     """Runs the scenario and returns its violations."""
     hand = Hand("a", "b", "c")
     for number in range(LARGE):
-        # In the shard of the basket: each shard has a session of its own.
+        # The hash tag puts these entries in the set's shard, because each shard is repaired separately.
         hand.update("a", f"{{basket}}large-{number:02}", "LWWRegister", "set", "." * LARGE_BYTES)
     # Written after the large entries, so that it goes into the last chunk.
     hand.update("a", "basket", "ORSet", "add", "y")

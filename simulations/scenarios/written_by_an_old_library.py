@@ -44,7 +44,7 @@ def run() -> list[str]:
 
 
 def as_released(update: bytes) -> bytes:
-    """The update with all that one writer has written, as the old releases make it."""
+    """Returns one writer's merged update as pycrdt 0.12 and 0.13 produce it, with duplicated blocks."""
     runs, deleted = parse(update)
     blocks = pack(runs, [])[1:-1]
     return b"\x02" + blocks + blocks + pack({}, deleted)[1:]

@@ -21,7 +21,7 @@ SPREAD_NS: Final = 20 * SECOND_NS
 
 
 class Finals(NamedTuple):
-    """The end of a run: the vault's numbers by node, and the numbers of the dead letters."""
+    """The final state of a run: the calls that the opaque actor `vault` has applied, by node, and the dead letters."""
 
     vaults: Mapping[str, Sequence[int]]
     dead: Collection[int]

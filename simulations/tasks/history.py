@@ -62,7 +62,7 @@ class TaskRun:
 
 
 class Troubles:
-    """The times at which each node had a trouble of one kind, as sampled."""
+    """The sampled periods in which each node had one kind of problem, such as being isolated."""
 
     def __init__(self) -> None:
         self._spans: dict[str, list[list[int]]] = {}

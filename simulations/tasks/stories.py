@@ -20,7 +20,7 @@ _HOUR_MS: Final = 3_600_000
 
 
 class Story:
-    """A settled mesh without other clients.
+    """A scripted run of durable calls, on a settled mesh without other clients.
 
     Attributes:
         owner: the node that runs the calls of the story's target.
@@ -41,7 +41,7 @@ class Story:
         self.others = [name for name in run.cluster.names if name != self.owner]
 
     def submit(self, node: str, **terms: Any) -> Task:
-        """Submits a call to the story's target."""
+        """Submits a durable call to the actor under test."""
         return self.work.submit(Task(node=node, target=self._target, **terms))
 
     @contextlib.contextmanager
@@ -88,7 +88,7 @@ def owner_resumes(seed: int) -> list[str]:
 
 
 def owner_returns_during_a_long_call(seed: int) -> list[str]:
-    """The node that wins the hash is down when a long call starts, and returns while the call runs."""
+    """The node that hashing picks as owner is down when a long call starts, and returns while the call runs."""
     with _story(seed) as story:
         story.cluster.crash(story.owner, wipe=False)
         task = story.submit(story.others[0], work_ms=14_000)
@@ -165,7 +165,7 @@ def operation_id_expires(seed: int) -> list[str]:
 
 
 def next_owner_lacks_a_removal(seed: int) -> list[str]:
-    """A current node misses a call's removal, and gets the actor after the call's pin and operation id are gone."""
+    """A node misses a call's removal, and takes over the actor after its state has dropped the call's operation id."""
     with _story(seed, VAULT, push_tree=False, repair_interval_ns=40 * 10**9) as story:
         placement = story.cluster.nodes[story.owner].engine.runtime._kernel.placement  # private, as in `workload`
         heir = placement.winner(address_of(VAULT), story.others)

@@ -35,7 +35,7 @@ Done = Callable[[Outcome, str], None]
 
 
 class _Caller:
-    """The requests at one run of one node."""
+    """The pending requests at one node process."""
 
     def __init__(self, node: SimulatedNode) -> None:
         self.node = node
@@ -43,7 +43,7 @@ class _Caller:
         self.open: dict[int, Done] = {}
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
-        """Takes the engine's replies."""
+        """Passes the engine's replies to the waiting requests."""
         for number, type_url in zip(columns.ids, columns.type_urls, strict=True):
             self.open.pop(number)(Outcome.OK, type_url)
         for failure in columns.failures:
@@ -54,7 +54,7 @@ class TaskWork(Workload):
     """Submits and cancels durable calls at random nodes.
 
     Attributes:
-        book: records all that happens.
+        book: the recorded history.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class TaskWork(Workload):
         self._callers: dict[str, _Caller] = {}
         self._requests = 0
         self._is_stopped = False
-        # The clocks of the run decide when a call is due, so a call that a wrong clock has put off is not waited for.
+        # The calls that a wrong clock has postponed. The run does not wait for them.
         self._put_off: set[int] = set()
         is_plain = (plan.segments, plan.payload_loss, plan.disk) == (PathShape(), None, DiskShape())
         self.book = TaskHistory(has_good_links=is_plain and not (plan.faults.slow_spells or plan.faults.stalls))
@@ -87,7 +87,7 @@ class TaskWork(Workload):
     # --- `Workload`
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actors to a host. A second host of one run of a node follows a crash of the first."""
+        """Adds the actors to a host. A second host of the same node process means that the first host crashed."""
         del rng, clock
         self._hosts[node] = self._hosts.get(node, 0) + 1
         if self._hosts[node] > 1:
@@ -184,7 +184,7 @@ class TaskWork(Workload):
         self._request(node, send, done)
 
     def vault_at(self, node: str) -> list[int]:
-        """Returns the numbers in a node's copy of the vault."""
+        """Returns the call numbers in a node's copy of the state of the actor `vault`."""
         return _vault(self._mesh.nodes[node])
 
     def _submitted(self, task: Task, outcome: Outcome, type_url: str) -> None:

@@ -165,7 +165,7 @@ class Cluster:
         self.breakages.append(what)
 
     def reported(self, name: str, kind: str, detail: str) -> None:
-        """Counts a core's report to the operator."""
+        """Counts a warning or notice that a production core reports for the operator."""
         self.reports[kind] += 1
         if not kind.startswith("member."):
             self.trace.note(kind, name, detail)

@@ -16,9 +16,10 @@ from simulations.world.partitions import PARTITIONS, around, halves
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 from simulations.world.trace import Trace
 
-# What matters about a crash mostly happens within milliseconds of a write, so half of the crashes wait for one.
+# Share of the crashes that wait for a write, because most crash bugs show within milliseconds of a write.
 CRASHES_AT_WRITE: Final = 0.5
-# The crash comes either within a normal sync, or late enough for peers to read data that a slow sync has not stored.
+# The longest delay between a write and its crash. The crash comes either within a normal sync, or late enough for peers
+# to read data that a slow sync has not stored.
 CRASH_AFTER_WRITE_NS_MAX: Final = (10 * MILLISECOND_NS, SECOND_NS)
 CRASHES_OF_EACH: Final = 0.05
 # Share of the crashes without disk loss after which the disk is damaged.
@@ -35,9 +36,9 @@ FLAPS_MAX: Final = 10
 LEAVES: Final = 0.7
 ADDED: Final = 0.5
 STAY_NS_MAX: Final = 20 * SECOND_NS
-# Some outages last longer than the idle timeout of links, and some do not.
+# The longest time that a machine is powered off. Some outages outlast the idle timeout of links, and some do not.
 OFF_NS_MAX: Final = 40 * SECOND_NS
-# Peers declare a node dead after about 7 s and take over its actors.
+# The shortest isolation that causes a takeover. Peers declare a node dead after about 7 s.
 TAKEOVER_NS_MIN: Final = 9 * SECOND_NS
 TAKEOVER_NS_MAX: Final = 14 * SECOND_NS
 

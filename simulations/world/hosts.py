@@ -48,7 +48,7 @@ class HandlerFailed(Exception):
 
 
 class Handler:
-    """The user's code, for every actor."""
+    """The handler of the actors that the clients of replicated state call, in place of user code."""
 
     def __init__(self, plan: WorkloadPlan, rng: random.Random) -> None:
         self._plan = plan
@@ -175,7 +175,7 @@ class RecordedHostStream(HostStream):
     turned: Callable[[int, int], None]
 
     def deliver_turns(self, columns: TurnColumns) -> None:
-        """Notes the calls of the turns, and queues them."""
+        """Records which call each turn belongs to, and queues the turns."""
         for turn, extra in columns.extras:
             if CALL_LABEL in extra.metadata:  # the node's own calls have none
                 self.turned(turn, int(extra.metadata[CALL_LABEL]))

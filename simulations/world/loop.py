@@ -27,7 +27,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 WAKE_NS_MAX: Final = MILLISECOND_NS
 # Maximum duration of a job in a worker thread. Long enough for much to change meanwhile.
 WORK_S_MAX: Final = 0.1
-# Ended tasks are forgotten when the list of tasks has grown to this.
+# Finished tasks are removed from the task list when it has grown to this length.
 TASKS_KEPT_MIN: Final = 64
 # A coroutine that awaits while it is being closed must be closed again. No code nests deeper than this.
 CLOSES_MAX: Final = 16
@@ -252,7 +252,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     async def create_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], asyncio.Protocol], *, sock: socket.socket
     ) -> Any:
-        """Gives a connected socket its protocol."""
+        """Attaches a protocol to a connected socket."""
         transport, protocol = self._connected.pop(sock), protocol_factory()
         sock.close()
         transport.attach(protocol)
@@ -281,7 +281,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return self._is_gone
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Something raised and nobody caught it: a bug in what runs here."""
+        """Fails the run because of an uncaught exception in this process."""
         error = context.get("exception")
         self._failed(f"{self.name}: {context.get('message')}: {error!r:.300}")
 

@@ -35,7 +35,7 @@ UNREAD_DATAGRAMS_MAX: Final = 250
 
 
 class Neighbourhood(Protocol):
-    """What the gossip of all nodes shares."""
+    """The environment that the membership protocol of all nodes shares."""
 
     network: Network
     streams: StreamFabric
@@ -103,7 +103,7 @@ class SimulatedGossip:
         )
 
     def start(self) -> None:
-        """Opens the port and looks for others."""
+        """Opens the gossip port and starts discovery."""
         self._world.network.attach(self.name, self._datagram)
         self._world.streams.attach(self)
         self._discover()
@@ -188,7 +188,7 @@ class SimulatedGossip:
     # --- outputs
 
     def _settle(self) -> None:
-        """Ticks the core, executes its outputs and sets the next timer."""
+        """Ticks the SWIM state machine, executes its outputs and sets the next timer."""
         swim = self.swim
         swim.tick(now_ns=self._clock.monotonic_ns())
         for output in swim.take_outgoing():

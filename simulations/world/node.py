@@ -77,7 +77,7 @@ class World(Neighbourhood, Protocol):
         ...
 
     def disk_failed(self, name: str) -> None:
-        """A node is read-only and has to be restarted."""
+        """Called when a node has become read-only after a disk failure, and must be restarted."""
         ...
 
     def failed(self, what: str) -> None:
@@ -175,7 +175,7 @@ class SimulatedNode:
         self.loop.call_soon(self._start)
 
     def when_ready(self, action: Callable[[], None]) -> None:
-        """Runs an action once the engine is there."""
+        """Runs an action once the engine has started."""
         if self._is_ready:
             action()
         else:
@@ -304,7 +304,7 @@ class SimulatedNode:
     # --- recording
 
     def updated(self, call: Call, operations: Sequence[Operation], result: UpdateResult, visible: Applied) -> None:
-        """Notes what a call has done."""
+        """Records an applied update in its call: the operations, the event and what it could see."""
         if self.loop.is_gone:
             return
         self._ran(call)
@@ -330,7 +330,7 @@ class SimulatedNode:
         call.ran_on = self.name
 
     def was_read(self, call: Call, visible: Applied) -> None:
-        """Notes what a read has seen, and when."""
+        """Records which events a read could see, and when."""
         call.visible = visible
         call.wall_ms = self._clock.wall_ms()
         call.most_ms = self._world.most_ms()

@@ -41,15 +41,15 @@ class Recorder(Protocol):
     """Receives the replica's records of calls."""
 
     def updated(self, call: Call, operations: Sequence[Operation], result: UpdateResult, visible: Applied) -> None:
-        """A call's update was applied in memory."""
+        """Called when a call's update was applied in memory."""
         ...
 
     def found_nothing(self, call: Call, visible: Applied) -> None:
-        """There was nothing for a call to update."""
+        """Called when a call found nothing to update."""
         ...
 
     def was_read(self, call: Call, visible: Applied) -> None:
-        """A read saw what is applied now."""
+        """Called when a read is served, to record which events it could see."""
         ...
 
 
@@ -95,7 +95,7 @@ class RecordedReplica(Replica):
 
 
 def applied_of(replica: Replica, system: str) -> Applied:
-    """The events that a replica has applied, in a form that outlives it."""
+    """Returns a copy of the set of events that a replica has applied."""
     # Reads private state, because a checker that relied on what the cores report would check nothing.
     return _applied(replica._systems.get(system) or ())
 

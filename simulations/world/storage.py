@@ -20,7 +20,7 @@ from simulations.world.scheduler import Scheduler
 
 # Probability that the transaction in flight at a crash is complete on disk.
 IN_FLIGHT_SURVIVES: Final = 0.5
-# Probability that it is torn, which is half of the remaining cases.
+# Probability that the transaction in flight at a crash is partly written: half of the cases in which it is lost.
 IN_FLIGHT_TORN: Final = 0.25
 
 
@@ -113,7 +113,7 @@ class SimulatedStore:
         self._is_open = False
 
     def open(self) -> StoreMeta:
-        """Locks the disk and checks whose it is."""
+        """Locks the disk and checks that it belongs to this node and cluster."""
         disk = self._disk
         if disk.is_locked:
             raise StoreInUse("the disk is in use by another store; close that one first")
@@ -130,7 +130,7 @@ class SimulatedStore:
         return self._disk.image.load()
 
     def write(self, seq: int, records: Sequence[Record]) -> None:
-        """Queues a group; the completion comes after the sync of the transaction that it goes into."""
+        """Queues a commit group. Its completion is reported after its transaction is synced."""
         self._queue.append((seq, records))
         if not self._in_flight:
             self._begin()

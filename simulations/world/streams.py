@@ -53,7 +53,7 @@ class StreamFabric:
         self._ends: dict[tuple[str, StreamId], _End] = {}
 
     def attach(self, owner: StreamOwner) -> None:
-        """A node listens."""
+        """Starts accepting streams for a node."""
         self._owners[owner.name] = owner
 
     def detach(self, owner: StreamOwner) -> None:

@@ -133,7 +133,7 @@ class SimulatedTransport(asyncio.Transport):
         return self._is_lost or self.loop.is_gone
 
     def lose(self, error: Exception | None) -> None:
-        """The connection is gone; the process learns of it."""
+        """Marks the connection as lost and notifies the process."""
         self._is_closing = True
         self.loop.call_soon(self._lose, error)
 
@@ -222,7 +222,7 @@ class TcpFabric:
     # --- for machines
 
     def killed(self, loop: VirtualLoop) -> None:
-        """A process is gone; its kernel resets what it can."""
+        """Resets the connections of a dead process, as its kernel would."""
         self._listeners = {host: entry for host, entry in self._listeners.items() if entry[0] is not loop}
         for side in list(self._sides):
             if side.loop is loop:
@@ -263,7 +263,7 @@ class TcpFabric:
             self._scheduler.after(delay_ns, partial(other.lose, ConnectionResetError("reset by the peer")))
 
     def forget(self, side: SimulatedTransport) -> None:
-        """A side has ended."""
+        """Drops the record of a connection's side that has ended."""
         self._sides.pop(side, None)
 
     # --- inside

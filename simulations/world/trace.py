@@ -1,4 +1,4 @@
-"""Trace of a run: a stream of notes, hashed always and handed to an observer on request.
+"""Trace of a run: a stream of events (notes) that is always hashed, and passed to an observer if there is one.
 
 Two runs of one seed are equal when their hashes are. Everything that crosses a boundary of a core is noted. The kinds
 of notes, with their fields:
@@ -46,7 +46,7 @@ class Note(NamedTuple):
     fields: tuple[Field, ...]
 
     def as_line(self) -> str:
-        """For people: bytes are shown as their length and a digest."""
+        """Formats the event for people. Bytes are shown as their length and a digest."""
         shown = " ".join(_shown(field) for field in self.fields)
         return f"{self.time_ns / SECOND_NS:12.6f} {self.kind:<16} {shown}"
 

@@ -6,13 +6,13 @@ import { Multiplex, type SplitRequest } from './multiplex.js'
 import { State } from './wire/crdtmesh/v1/state_pb.js'
 import { Level } from './wire/crdtmesh/v1/values_pb.js'
 
-/** The number of the call that opens the stream, because opening it costs as much as several calls. */
+/** The number of the call that opens the shared stream. Opening it costs as much as several separate calls. */
 const BATCHED_FROM = 8
 /** A stream that could not be opened is tried again after this many calls. The node may have been upgraded by then. */
 const CALLS_UNTIL_RETRY = 1_000
 /** A larger request would delay the other calls on the stream. */
 const BATCHED_SIZE_MAX = 1024 * 1024
-/** Keeps the 65,535 heads of a stream below the node's limit of 32 MiB. */
+/** Limits a head (the fields that requests share), so that a stream's 65,535 heads fit the node's limit of 32 MiB. */
 const HEAD_SIZE_MAX = 448
 /**
  * From this number of calls on a stream, calls that may wait for other nodes are made separately. A node stops reading a

@@ -12,7 +12,7 @@ import type { Turn } from './turn.js'
 import { fromData } from './values.js'
 import type { StateUpdate } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** Ends a traceback whose causes form a cycle. */
+/** The most causes in an error's stack trace, because causes may form a cycle. */
 const CAUSES_MAX = 8
 
 export interface Task {

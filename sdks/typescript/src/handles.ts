@@ -1,4 +1,4 @@
-/** Numeric handles for repeated names on one stream, in one direction. */
+/** Assigns numbers to the names that repeat on one stream, in one direction, so that each name is sent once. */
 import { create } from '@bufbuild/protobuf'
 import { type Binding, BindingSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
@@ -37,7 +37,7 @@ export class Handles {
     return name ? (this.#numbers.get(`/${name}`) ?? this.#bind(`/${name}`, { case: 'typeUrl', value: name })) : 0
   }
 
-  /** Returns the new bindings that the next message must include. */
+  /** Returns the new bindings (a name with its handle) that the next message must include. */
   take(): Binding[] {
     const bindings = this.#bindings
     this.#bindings = []

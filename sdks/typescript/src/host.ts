@@ -17,7 +17,7 @@ import { Status } from './wire/spawn/actors/protocol_pb.js'
 
 const WARNING_PERIOD_MS = 10_000
 const DRAIN_TIMEOUT_S = 5
-/** A repeated signal within this time counts as one: a launcher such as npm forwards what the terminal has sent already. */
+/** A signal repeated within this time is ignored, because a launcher such as npm forwards the terminal's signals. */
 const SAME_SIGNAL_MS = 500
 const RETURN_MS = 1_000
 

@@ -52,7 +52,7 @@ export class Turns {
     this.#stage = 'leaving'
     clearTimeout(this.#timer)
     this.answers.leave()
-    // The node cancels the jobs that still run. A handler that ignores this does not hold the host.
+    // The node cancels the jobs that still run. A handler that ignores this does not delay the host's shutdown.
     if (this.#jobs.size) this.#timer = setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
   }
 
@@ -86,7 +86,7 @@ export class Turns {
       const extra = extras.get(turn)
       let cell = this.#cell(batch.actor[index] ?? 0)
       const isJob = JOB_METADATA in (extra?.metadata ?? {}) && cell.hosted?.State === Stateless
-      // A job may run for days, so it gets its own cell and does not block the actor.
+      // A job may run for days, so it gets its own queue and does not block the actor's other turns.
       if (isJob) cell = new Cell(cell.actor, cell.hosted, this.answers)
       if (isJob) this.#jobs.add(turn)
       const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
