@@ -243,7 +243,8 @@ class TaskWork(Workload):
                 continue
             lease, runtime = node.replica.lease, node.engine.runtime
             others = [other for other in ready.values() if other is not node]
-            if not node.engine.hosts:
+            # A program that only reads a subscription is connected as a host too, but runs none of these actors.
+            if not runtime.instances.hosts.has_host(actors.address_of(actors.TALLY)):
                 book.hostless.add(name, *span)
             if node.replica.is_read_only or self._is_stalled(name):
                 book.failed.add(name, *span)
