@@ -57,6 +57,7 @@ class Call:
         began, ended: steps.
         outcome: None until there is a reply; an `Outcome` if the call failed.
         found: the value in the reply.
+        version: the register's version in the reply to a linearizable write. A lock uses it as its fencing token.
         is_plain: an ordinary write by a node that does not know yet that the register is linearizable.
     """
 
@@ -67,6 +68,7 @@ class Call:
     ended: int = 0
     outcome: Outcome | str | None = None
     found: Any = None
+    version: bytes = b""
     is_plain: bool = False
 
 
@@ -143,6 +145,7 @@ class BareNode:
                 for number, kind, payload in zip(replies.ids, replies.type_urls, replies.payloads, strict=True):
                     call = self.calls[number]
                     found = None if call.value == "" or call.is_plain else payload[VERSION_BYTES:]
+                    call.version = payload[:VERSION_BYTES] if found else b""
                     self._told(number, kind, json.loads(found or payload))
                 for failure in replies.failures:
                     self._told(failure.id, failure.outcome, None)

@@ -175,8 +175,8 @@ def turns_leave_calls(plan: RunPlan) -> RunPlan:
 
 PLANTED: Sequence[Planted] = (
     Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=21),
-    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=15),
-    Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=39),
+    Planted(forget_what_a_kept_call_is, turns_leave_calls, first=21),
+    Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=58),
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
     Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=3),

@@ -369,7 +369,7 @@ _WITH_FOCUS: Sequence[tuple[Callable[[Patch], None], Focus]] = (
 
 PLANTED: Sequence[Planted] = (
     *(Planted(plant, focus) for plant, focus in _WITH_FOCUS),
-    Planted(answer_reads_from_this_node, levels_on_lossy_links, first=4),
+    Planted(answer_reads_from_this_node, levels_on_lossy_links, first=6),
     Planted(read_actions_from_this_node, actions_on_lossy_links, first=3),
     Planted(make_an_event_of_each_key, batches_in_chunks, first=2),
     Planted(list_what_this_node_has, lists_on_lossy_links, first=2),

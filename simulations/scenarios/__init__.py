@@ -9,6 +9,7 @@ from typing import Final
 from simulations.scenarios import (
     all_restarted_while_split,
     announced_with_a_clock_ahead,
+    ballots_with_one_counter,
     bootstrapped_in_a_partition,
     called_in_its_first_moment,
     called_while_it_yields,
@@ -39,6 +40,7 @@ from simulations.scenarios import (
 SCENARIOS: Final[dict[str, Callable[[], list[str]]]] = {
     "all_restarted_while_split": all_restarted_while_split.run,
     "announced_with_a_clock_ahead": announced_with_a_clock_ahead.run,
+    "ballots_with_one_counter": ballots_with_one_counter.run,
     "called_in_its_first_moment": called_in_its_first_moment.run,
     "confirmed_under_an_old_list": confirmed_under_an_old_list.run,
     "dead_after_it_moved_events": dead_after_it_moved_events.run,
