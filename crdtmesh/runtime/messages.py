@@ -53,7 +53,7 @@ STATE_REPEATED: Final = "repeated"
 """The outcomes of a state update (`Runtime.update`). Its reply carries one of these strings in place of a type URL.
 
 `STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
-to a retried call whose original result was too large to store.
+to a retried call whose original result was too large to store, or came from a pipe or forward.
 """
 
 
@@ -146,8 +146,8 @@ class Call(NamedTuple):
 class CallFailure(NamedTuple):
     """The failure of a call.
 
-    `refusal` is the machine-readable reason, as JSON, if the action refused deliberately. Within the runtime it is
-    still appended to `message`; see `refusals`.
+    `refusal` is the machine-readable reason, as JSON, if the action refused deliberately. Within the runtime the
+    reason is appended to `message` instead; see `refusals`.
     """
 
     id: int

@@ -32,9 +32,9 @@ class RuntimeOptions:
             restarted. A small value discards work whose caller has stopped waiting. With a large value, a handler that
             cannot be stopped blocks its actor for longer.
         definitions_max: actor definitions that this node's hosts may register.
-        activations_max: actors in memory at once. At the limit, the actors that have been idle longest are evicted; if
-            none is idle, a call to an inactive actor is refused. An idle actor takes about 1 kB in the node, so 250 MB
-            in all, plus memory in its host.
+        activations_max: actors in memory at once. At the limit, the idle actors that are closest to their idle timeout
+            are evicted; if none is found, a call to an inactive actor is refused. An idle actor takes about 1 kB in the
+            node, so 250 MB in all, plus memory in its host.
         awaits_host: the node is starting a host of its own, so calls to unknown actors wait until it connects.
         type_rules: (actor name pattern, data type) pairs that set the state type of actors; see `registry.type_rules`.
     """

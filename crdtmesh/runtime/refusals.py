@@ -31,7 +31,10 @@ INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 
 
 def with_refusal(message: str, refusal: str) -> str:
-    """Appends a machine-readable reason (`refusal`, JSON) to an error message, truncating only the message."""
+    """Appends a machine-readable reason (`refusal`, JSON) to an error message, truncating only the message.
+
+    A refusal that is empty or longer than `REFUSAL_CHARS_MAX` is left out.
+    """
     if not refusal or len(refusal) > REFUSAL_CHARS_MAX:
         return message
     return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(refusal) - 1]}{_SEPARATOR}{refusal}"
@@ -51,7 +54,7 @@ def for_caller(failure: CallFailure) -> CallFailure:
     """Converts a failure to the form that callers see.
 
     The internal "do not retry" marker is removed, and any appended machine-readable reason moves from the message to
-    the field `refusal`.
+    the field `refusal`. The reason `insufficient_rights` also changes the code to `invalid_operation`.
     """
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))

@@ -132,7 +132,7 @@ class Runtime:
 
     @property
     def awaits_host(self) -> bool:
-        """Whether the host that this node starts itself has yet to connect."""
+        """Whether this node is still waiting for its own host process to connect."""
         return self._router.awaits_host
 
     def host_connected(
@@ -182,6 +182,9 @@ class Runtime:
     ) -> None:
         """Applies a host's results in the order given. Results for unknown turns are counted and ignored.
 
+        A result that publishes a durable message waits until this node knows the subscribers, and so do the later
+        results of the same actor.
+
         Args:
             answers: tuples with the fields of `TurnAnswer`.
             failures: tuples with the fields of `TurnFailure`. They are handled after the answers.
@@ -190,7 +193,11 @@ class Runtime:
             self.publishing.host_answered(record, answers, failures)
 
     def large_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """Returns the state update in a host's result if it is so large that a thread must compute it; else None."""
+        """Prepares and returns the update in a host's result if it is so large that a thread must compute it.
+
+        Returns None for any other update, and if the turn is unknown, has to wait, or requests effects that are
+        refused. The turn's result and outbox calls may be recorded in either case; see `Results.large_update`.
+        """
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
             return None
@@ -239,7 +246,8 @@ class Runtime:
     def forget(self, actor: ActorAddress) -> bool:
         """Deletes an actor's subscriptions and the record of which template it was spawned from, but not its state.
 
-        A deleted instance's idle activations and timers end too.
+        The messages that wait for the actor are dropped. A deleted instance's idle activations, timers and declared
+        cron schedules end too.
 
         Returns:
             Whether there was such a record or a subscription.
@@ -260,15 +268,16 @@ class Runtime:
         self._router.take(self._replies.caller(caller), calls, now_ns=self._kernel.now_ns)
 
     def update(self, caller: CallerId, number: int, update: Update) -> None:
-        """Queues a `State.Update` in the mailbox of the actor that owns the state.
+        """Applies a `State.Update`. If the state belongs to an active actor, the update waits in that actor's mailbox.
 
-        The reply has `number` as its id, `STATE_CHANGED`, `STATE_UNCHANGED` or `STATE_REPEATED` as its type URL, and
-        the encoded new state as its payload.
+        The reply has `number` as its id, and `STATE_CHANGED`, `STATE_UNCHANGED` or `STATE_REPEATED` as its type URL.
+        Its payload is the encoded state if the update asks for it. After `swap` or `compare_and_set`, the payload is
+        the register's version, then its previous value.
         """
         self._router.take_update(self._replies.caller(caller), number, update, now_ns=self._kernel.now_ns)
 
     def stop(self, caller: CallerId, call_id: int, actor: ActorAddress) -> None:
-        """Passivates an actor on all nodes, after the calls in its mailbox, and stops its timers.
+        """Passivates an actor on all nodes, after the calls in its mailbox, and stops its timers and declared crons.
 
         The reply's type URL is `STATE_CHANGED` if the actor was active on any node, otherwise `STATE_UNCHANGED`.
         """
@@ -578,7 +587,7 @@ class Runtime:
         self.jobs.owners_changed()
 
     def drain(self) -> None:
-        """Refuses new calls from now on. Calls that were already accepted run to completion."""
+        """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
         self._router.is_draining = True
         self.jobs.drain()
 
@@ -590,7 +599,7 @@ class Runtime:
     # --- verbs
 
     def seal(self) -> None:
-        """Asks the replica to commit all writes that the finished turns could have seen.
+        """Starts the work that finished turns have requested, and has all writes that they could have seen committed.
 
         The replies of these turns are sent once that commit has completed.
         """
@@ -633,7 +642,10 @@ class Runtime:
         return None if due_ns == NEVER_NS else due_ns
 
     def take_outgoing(self) -> Outgoing:
-        """Returns and clears the pending output for hosts, callers, peers and subscribers."""
+        """Returns and clears the pending output for hosts, callers, peers and subscribers.
+
+        It first starts the calls, messages and jobs that finished turns have requested.
+        """
         self._run_requested_work()
         hosts = self._turns.take()
         peers = self._routes.take_calls(self._kernel.now_ns)
@@ -646,6 +658,6 @@ class Runtime:
         return Outgoing(hosts, callers, peers, self._subscribers.take())
 
     def take_events(self) -> list[Event]:
-        """The events since the last call, in order."""
+        """Removes and returns the queued events, in order."""
         events, self._kernel.events = self._kernel.events, []
         return events

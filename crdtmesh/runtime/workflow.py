@@ -66,7 +66,7 @@ class RouteKind(enum.Enum):
 class Route(NamedTuple):
     """A turn's request to hand its call over to another actor, which then replies to the original caller.
 
-    `templates` is as in `Invocation`.
+    `templates` lists the templates from which that actor may have to be spawned. The first registered one is used.
     """
 
     kind: RouteKind

@@ -40,6 +40,7 @@ class Instances:
         """Returns an actor's canonical address, or `address` itself if the actor is unknown.
 
         A named actor takes precedence over an instance of the same name. A template can be called by its own name.
+        For a pool, each call returns the next member in turn.
         """
         system, name, parent = address
         bare = ActorAddress(system, name)
@@ -74,6 +75,7 @@ class Instances:
         """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known instances.
 
         Raises:
+            RegistrationRefused: an instance's name is invalid. No instance was stored.
             SpawnRefused: a template is unknown. No instance was stored.
             ReplicationError: the node is read-only. No instance was stored.
         """
@@ -89,7 +91,7 @@ class Instances:
             self.remember(address, wall_ms=wall_ms)
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
-        """Replaces an instance's parent by that parent's template if it is an instance too (Spring Boot SDK)."""
+        """If an instance's parent is an instance too, replaces the parent by its template (Spring Boot SDK)."""
         parent = ActorAddress(instance.system, instance.parent)
         if self.is_template(parent):
             return instance

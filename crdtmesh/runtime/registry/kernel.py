@@ -38,7 +38,7 @@ class Need(enum.Enum):
     COMMAND = enum.auto()
     """Execute a turn that is a command between nodes (`node_commands`), not a call of an action."""
     CONFIRM = enum.auto()
-    """Take a new ballot for the entry with the given key, and have a majority confirm its value."""
+    """Have a majority confirm the value of the entry with the given key, under a new ballot if necessary."""
     UNROUTE = enum.auto()
     """Cancel the call to which a turn has delegated its reply (a pipe or forward), because the caller has gone."""
     RIGHTS = enum.auto()

@@ -116,7 +116,7 @@ class LeaseView:
         return self._lease.has_caught_up_with(round_number, peers)
 
     def notify(self) -> None:
-        """Calls `listeners` if the state of this node's lease has changed since the last call."""
+        """Calls `listeners` if, since the last call, the lease's state has changed or a catch-up has made progress."""
         if self._version != self._lease.version:
             self._version = self._lease.version
             for listener in self.listeners:

@@ -5,11 +5,12 @@
 | QUEUED | in a mailbox, or not yet sent to a peer | it is removed, with the outcome `not_applied` |
 | DISPATCHED | at a host or a peer | the outcome is `unknown`; a host's result is still applied |
 | READ_PENDING | a read that the node answers after the turns ahead of it | the outcome is `not_applied` |
-| HELD | finished, but its reply waits until the writes that it saw are committed | the outcome is `unknown` |
+| HELD | finished, but its reply waits until the writes that it saw are committed | `unknown`; a read is `not_applied` |
 | DONE | answered, or no longer awaited | - |
 
 An activation binds an actor to one host of this node. A CRDT state is available locally, so LOADING ends at once. An
-activation with an opaque state stays in LOADING until it has read the state from a majority.
+activation with an opaque state stays in LOADING until it has read the state from a majority, unless the actor is
+declared as available or writes at the level `local`.
 
 |          | bound | loaded | load_failed | aged | redefined | idle | drained | host_lost |
 |----------|-------|--------|-------------|------|-----------|------|---------|-----------|
@@ -18,7 +19,7 @@ activation with an opaque state stays in LOADING until it has read the state fro
 | ACTIVE   |       |        |             | LOADING | DRAINING | COLD |        | COLD      |
 | DRAINING |       |        |             |      | DRAINING  |      | COLD    | COLD      |
 
-COLD activations are dropped; the calls in their mailbox are placed again.
+COLD activations are dropped; the calls in their mailbox are placed again, or fail if the state could not be loaded.
 
 A node that was paused or partitioned does not know whether another node has taken over its actors. An activation that
 has had no majority confirmation for `claims.REVALIDATE_NS` has therefore *aged*, and reloads before its next turn.
@@ -78,7 +79,7 @@ class LifecycleEvent(enum.Enum):
     REDEFINED = enum.auto()
     """The activation must end, because its node, host or definition changed, or the actor was stopped."""
     IDLE = enum.auto()
-    """The actor has had no call for its deactivation timeout."""
+    """The actor is idle and is passivated, because its deactivation timeout has passed or it was evicted or deleted."""
     DRAINED = enum.auto()
     """The host has finished the last turn in flight of an activation that is ending."""
     HOST_LOST = enum.auto()

@@ -270,7 +270,10 @@ class Activation:
         self.touched = None
 
     def account(self, touched: Touched, version: int) -> None:
-        """Records that another writer changed these elements of the state, so that the host's copy can be updated."""
+        """Records that another writer changed these elements of the state, so that the host's copy can be updated.
+
+        An activation with a ballot must then reload the state. A version that is already recorded is ignored.
+        """
         if version <= self.seen_version:
             return
         self.claim.changed()

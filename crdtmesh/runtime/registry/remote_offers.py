@@ -69,11 +69,11 @@ class RemoteOffers:
 
     @property
     def live(self) -> frozenset[str]:
-        """The other nodes that are known to be alive."""
+        """The other live nodes that have announced their actors since they started, except read-only nodes."""
         return self._live
 
     def is_live(self, node: str) -> bool:
-        """Whether another node is known to be alive. May be False for a live node that has never announced actors."""
+        """Whether another node is alive, is not read-only, and has announced its actors since it started."""
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
@@ -87,7 +87,7 @@ class RemoteOffers:
                 yield address, offer.channels
 
     def names(self, system: str) -> Iterable[str]:
-        """Names of all actors of a system."""
+        """Returns the names of the actors of a system that other nodes host."""
         return (address.name for address in self._offers if address.system == system)
 
     def systems(self) -> Iterable[str]:
@@ -107,6 +107,6 @@ def hint(name: str, known: Iterable[str]) -> str:
 
 
 def nearest_name(name: str, known: Iterable[str]) -> str | None:
-    """Returns the known name that is most similar to `name`; None if no name is similar."""
+    """Returns the name most similar to `name` among the first `NAMES_COMPARED_MAX` known; None if none is similar."""
     close = difflib.get_close_matches(name[:256], islice(known, NAMES_COMPARED_MAX), n=1)
     return close[0] if close else None

@@ -104,7 +104,8 @@ class Lifecycle:
 
         Every host of such an actor gets messages, so each needs an activation. On one host, that is the actor's
         ordinary activation. The others are listed only in `Host.activations`, so ordinary calls do not reach them.
-        Returns None if the ordinary activation must be created and the node is at `activations_max`.
+        The activation is created if needed. Returns None if it would be the ordinary activation, and the node is at
+        `activations_max` and can evict nothing.
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
@@ -124,8 +125,8 @@ class Lifecycle:
     def activate_without_host(self, key: EntryKey, *, now_ns: int) -> Activation | None:
         """Creates an activation without a host, which holds a ballot while the node itself updates a state or register.
 
-        It is replaced if the actor is activated on a host. Returns None if the node is at `activations_max` and can
-        evict nothing.
+        The activation is replaced if the actor is activated on a host. Returns None if the node is at `activations_max`
+        and can evict nothing.
         """
         if len(self.by_key) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None

@@ -2,8 +2,8 @@
 
 A call is first *admitted*, which checks the limits and gives it a number and a deadline. It is then *placed*, which
 chooses its target. If the target disappears before the call is dispatched, because a host or link is lost or a
-definition changes, the call is placed again. A dispatched call is placed again only if a peer reports that it has no
-host and did not run the call.
+definition changes, the call is placed again. A dispatched call is placed again only if a peer declines it without
+running it, because that peer has no host for the actor or is shutting down.
 
 The module is long because each way of losing a target is handled next to the rule that chose the target.
 """
@@ -180,7 +180,10 @@ class Router:
             self.place_update(turn, update, now_ns=now_ns)
 
     def place_update(self, turn: Turn, update: Update, *, now_ns: int) -> None:
-        """Queues a direct update of a state in its actor's mailbox, or applies it at once if it needs no activation."""
+        """Queues a direct update of a state in its actor's mailbox, or applies it at once if it needs no activation.
+
+        An update without operations may be forwarded to the node that runs the actor instead (`_defers_to_owner`).
+        """
         activation = self._lifecycle.by_key.get(update.key)
         for other, _ in update.others:
             busy = self._lifecycle.by_key.get(other)
@@ -211,9 +214,9 @@ class Router:
         Returns False if this node must serve the request itself.
 
         A reader makes this request if no majority has confirmed the value under its current ballot, usually because a
-        new activation has not written yet. If this node took a ballot to confirm it, it would preempt that activation
-        and fail its call. A request from a peer is never forwarded again: if this node lacks the state, it fails the
-        request and returns True.
+        new activation has not written yet. If this node took a ballot to confirm the value, it would preempt that
+        activation and fail its call. A request from a peer is never forwarded again: if this node lacks the state, it
+        fails the request and returns True.
         """
         caller, address = turn.caller, turn.call[1]
         if caller is not None and caller.peer is not None:
@@ -249,7 +252,10 @@ class Router:
     # --- placement
 
     def _place(self, turn: Turn, now_ns: int) -> None:
-        """Chooses the host or peer that runs a turn, and queues it there. If there is none, the turn waits or fails."""
+        """Chooses the host or peer that runs a turn, and queues it there. If there is none, the turn waits or fails.
+
+        Node commands, delayed calls, jobs and queries of SQL views are passed to their own components instead.
+        """
         if turn.call[2] in COMMANDS and turn.caller is not None and turn.caller.id is None:
             self._kernel.delegate(Need.COMMAND, turn, now_ns)
             return
@@ -308,10 +314,10 @@ class Router:
         return True
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
-        """Handles a turn that must not be sent to a host or peer now, and returns True for such a turn.
+        """Returns True if a turn must not be sent to a host or peer now, after doing one of three things with it.
 
-        Such a turn queries a projection's SQL view, has to wait until the host that the node starts has connected, or
-        is invalid (`refuses_unknown`).
+        A query of a projection's SQL view is passed to `Need.VIEW`. A local call of an unknown actor is queued while
+        the node waits for its own host to connect. An invalid call is failed (`refuses_unknown`).
         """
         if self._kernel.view_tables and self._is_view(turn, address):
             self._kernel.delegate(Need.VIEW, turn, now_ns)
@@ -366,7 +372,10 @@ class Router:
         self._replies.fail(turn, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
 
     def _schedule(self, turn: Turn, now_ns: int) -> None:
-        """Passes on a delayed call or a job for storage. A client's call fails if the actor lacks the action."""
+        """Passes on a delayed call or a job for storage.
+
+        The call fails if its due time or id is invalid, or if it is a client's call and the actor lacks the action.
+        """
         extra = turn.call[6]
         assert extra is not None
         if problem := problem_of(extra.scheduled_ms, extra.metadata, wall_ms=self._kernel.wall_ms):
@@ -607,7 +616,10 @@ class Router:
             turn.activation.mailbox.remove(turn)
 
     def _abandon(self, turn: Turn) -> None:
-        """Notifies a turn's host or peer that the caller has stopped waiting. A host's result is still applied."""
+        """Notifies a turn's host or peer that the caller has stopped waiting, or cancels the turn's pipe or forward.
+
+        A host's result is still applied. A turn that was sent to a peer ends at once.
+        """
         if turn.phase is TurnPhase.HELD:
             self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)
         if turn.phase is not TurnPhase.DISPATCHED:

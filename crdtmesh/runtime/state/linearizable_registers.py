@@ -66,7 +66,7 @@ def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
 
 
 def live_lineage(entry: EntryView | None) -> Lineage:
-    """Returns the write history and embedded data (`Lineage`) of a state; NO_LINEAGE if it is absent or expired."""
+    """Returns a state's write history and embedded data (`Lineage`); NO_LINEAGE if it is absent, removed or expired."""
     kept = None if entry is None or entry.is_hidden else current_state(entry.store)
     return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)
 

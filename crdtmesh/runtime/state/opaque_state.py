@@ -160,7 +160,7 @@ def losing_siblings(store: RegisterStore) -> list[tuple[str, OpaqueState]]:
 def undecided(store: RegisterStore) -> list[OpaqueState]:
     """Returns the values that lost to a concurrent write and should go to the actor's `resolve` action, latest first.
 
-    Values with a lower ballot than the winner's are excluded. They were preempted, so their callers get `not_applied`
+    Values that have a ballot below the winner's are excluded. They were preempted, so their callers get `not_applied`
     and retry:
 
         A writes x during a partition, and B continues without it. If B merged x, the retry would apply it twice.

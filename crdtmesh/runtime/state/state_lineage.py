@@ -122,7 +122,7 @@ class Lineage(NamedTuple):
     def includes(self, write: bytes) -> bool | None:
         """Whether an earlier write, given by its ballot and number, is among the writes that led to this value.
 
-        Returns None if that write is older than all the ballots that `stamps` still lists.
+        Returns None if `stamps` is full, and that write is older than all the ballots that it still lists.
         """
         for start in range(0, len(self.stamps), _STAMP_BYTES):
             later = self.stamps[start : start + _STAMP_BYTES]

@@ -134,8 +134,8 @@ def write_calls_out(replica: Replica, activation: Activation, calls: Sequence[Du
 def write_adopted(replica: Replica, activation: Activation, *, wall_ms: int) -> None:
     """Writes a loaded state back under the activation's own ballot, before any reply reveals that state.
 
-    Does nothing if the activation has already written under this ballot. Without this write-back, a value that a caller
-    has seen could be lost:
+    Does nothing if there is no state or no ballot, or if the activation has already written under this ballot. Without
+    this write-back, a value that a caller has seen could be lost:
 
         B reads a value that A wrote only at n0, and returns it to a caller.
         Meanwhile n1 and n2 have promised a higher ballot to C, which never sees that value.

@@ -262,7 +262,7 @@ class Turns:
     def watch(self, turn: Turn) -> None:
         """Sets a watchdog for a turn whose reply nobody awaits.
 
-        If it still runs `overdue_max_ms` after its deadline, it is abandoned.
+        If the turn still runs `overdue_max_ms` after its deadline, it is abandoned.
         """
         self.overdue.add(turn.deadline_ns + self._overdue_ns, turn.number)
 
@@ -270,6 +270,7 @@ class Turns:
         """Returns True if the activation may have one more turn in flight.
 
         That needs room within the limits of the actor and its host, and a state that is not known to be outdated.
+        If the host is full, the activation is queued for `unblock`.
         """
         host = activation.host
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:

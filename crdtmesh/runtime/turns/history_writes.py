@@ -99,8 +99,8 @@ def record_turn(
 ) -> Lineage:
     """Appends a turn's history events to the metadata that is embedded in the actor's state (`Lineage`).
 
-    If the history begins on a state that already exists, that state is stored as a snapshot at sequence number 0.
-    Without it, a replay of the events would start from the initial state.
+    If an actor that replays its events begins its history on an existing state, that state is stored as a snapshot at
+    sequence number 0. Without the snapshot, a replay would start from the initial state.
 
     Args:
         states: before and after the turn.
@@ -237,7 +237,10 @@ def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: L
 
 
 def check_retention(kernel: Kernel, activation: Activation) -> None:
-    """Schedules the deletion of an actor's events that are past their retention time, if a check is due."""
+    """Schedules the deletion of an actor's events that are past their retention time, if a check is due.
+
+    Does nothing unless the node has recently caught up with a majority (`may_truncate`).
+    """
     archive, key, definition = activation.archive, activation.key, activation.definition
     if archive is None or key is None or not definition.history_ms or kernel.now_ns < archive.check_ns:
         return
@@ -251,7 +254,10 @@ def check_retention(kernel: Kernel, activation: Activation) -> None:
 
 
 def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -> bool:
-    """Returns True if a state must be written although it is unchanged, because its history has expired events."""
+    """Returns True if a state must be written although it is unchanged, because its history has expired events.
+
+    In that case it also schedules their deletion (`check_retention`).
+    """
     history_ms, key = activation.definition.history_ms, activation.key
     assert key is not None
     if not history_ms or not has_events_before(kernel.replica, key, history_time_ms(kernel) - history_ms):
@@ -262,7 +268,7 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
 
 
 def end_generation(activation: Activation, deleted: Lineage) -> None:
-    """Makes an activation take a new ballot after its state was deleted.
+    """Makes an activation take a new ballot if its deleted state had history events, offsets or view rows.
 
     A new history, and a projection's new offsets, use the ballot's counter as their generation, which tells them from
     those of the deleted actor. If the recreated actor kept its ballot, its events would repeat old generation and

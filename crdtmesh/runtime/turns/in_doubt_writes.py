@@ -94,7 +94,10 @@ class InDoubtWrites:
         self.again: list[Turn] = []
 
     def take(self, *, now_ns: int) -> None:
-        """Starts to find out whether the writes that were newly preempted or timed out have taken effect anyway."""
+        """Starts to find out whether the writes that were newly preempted or timed out have taken effect anyway.
+
+        A turn that wrote nothing is queued for a retry if the node ran it, and fails if it was a read-only call.
+        """
         in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
             self._next_ns = now_ns + _RETRY_NS
@@ -214,7 +217,9 @@ class InDoubtWrites:
     def tick(self, *, now_ns: int) -> None:
         """Asks a majority again about the unconfirmed writes, and forgets turns whose outcome no longer matters.
 
-        The outcome matters while a caller waits for it, or while the turn has further calls to start.
+        The outcome matters while a caller waits for it. If the turn has further calls to start, it matters until
+        `_WORKFLOW_GRACE_NS` after the deadline. If no other activation has written, or the value has stalled, this also
+        forces a decision under a new ballot.
         """
         self._next_ns = now_ns + _RETRY_NS
         unchanged, self._unchanged = self._unchanged, {}

@@ -61,7 +61,7 @@ class Publisher(Protocol):
         """Returns why a message cannot be accepted now, or None if it can."""
 
     def calls(self, broadcast: Broadcast, source: ActorAddress, turn: str, state: EntryKey) -> Iterable[DurableCall]:
-        """Returns a durable message as one outbox call for each subscriber, to be stored in the shard of `state`."""
+        """Returns a durable message as one outbox call per consumer group, to be stored in the shard of `state`."""
 
 
 class OutboxCalls:
@@ -80,7 +80,10 @@ class OutboxCalls:
         self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
-        """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None."""
+        """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None.
+
+        While an older node lacks outbox calls, nothing is moved.
+        """
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.all_support_calls or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
@@ -135,7 +138,8 @@ class OutboxCalls:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
         If the result is too large, or the turn delegates its reply to another actor, only the marker `STATE_REPEATED`
-        is stored.
+        is stored. Nothing is set for the delivery of an event to a projection, or while an older node lacks outbox
+        calls.
         """
         if turn.operation_id and self.all_support_calls and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None

@@ -91,7 +91,11 @@ class Results:
         self._replies = replies
 
     def large_update(self, turn: Turn, changes: Operations) -> Update | None:
-        """Returns a turn's update of a CRDT state if it is so large that a thread must compute it; otherwise None."""
+        """Prepares and returns a turn's update of a CRDT state if it is so large that a thread must compute it.
+
+        Returns None for any other update, and if the turn's effects are refused. Whatever the update's size, accepted
+        durable calls are moved to the turn's outbox. A large update is also stored in `turn.large_update`.
+        """
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
             return None
@@ -148,7 +152,8 @@ class Results:
     def _replace(self, activation: Activation, turn: Turn, changes: Operations, wall_ms: int) -> bool:
         """Writes the opaque state that a turn returned, after saving any concurrent values that the write overwrites.
 
-        Returns False if the turn was failed instead.
+        Writes nothing if the turn left the state unchanged and has nothing else to store. Returns False if the turn was
+        failed instead.
         """
         key, view, definition = activation.key, activation.view, activation.definition
         assert key is not None
@@ -275,7 +280,10 @@ class Results:
     def end_stateless(
         self, activation: Activation, turn: Turn, changes: Operations, type_url: str, payload: bytes
     ) -> None:
-        """Ends the turn of an actor without a stored state, whose new state stays in the activation's memory."""
+        """Ends the turn of an actor without a stored state, whose new state stays in the activation's memory.
+
+        The turn fails if its result has CRDT operations or is malformed, or if its outbox calls cannot be stored.
+        """
         if not isinstance(changes, TurnEffects) or changes.operations:
             message = _unreadable(changes) or f"actor {activation.definition.address} has no state to change"
             self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, message)

@@ -112,7 +112,7 @@ class StateAccess:
         )
 
     def loaded(self, activation: Activation, ballot: Ballot | None, *, now_ns: int) -> bool:
-        """Gives an activation the ballot that a majority has promised, and returns True.
+        """Gives an activation the ballot that a majority has promised, if any, and returns True.
 
         If the state that was read has an even higher ballot, requests a new ballot and returns False.
         """
@@ -235,7 +235,7 @@ class StateAccess:
         """Deduplicates a turn by its operation id. Returns True if the turn was ended and must not be dispatched.
 
         A duplicate gets the stored result. A client's call of a stateless actor is refused, because no id can be
-        stored.
+        stored. The delivery of an event is checked against the projection's offset instead (`_screen_delivery`).
         """
         key = activation.key
         if (delivery := delivery_in(turn.operation_id)) is not None:

@@ -89,7 +89,7 @@ class TaskPins:
     def admission(self, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
         """Decides whether a durable task may run, given the deduplication records (`pins`) in the target's state.
 
-        The activation must hold a ballot.
+        The activation must hold a ballot. If the result is `WAIT`, the activation is recorded for `take_waiting`.
         """
         assert activation.key is not None
         if _contains(pins, guard.pin):
@@ -112,7 +112,8 @@ class TaskPins:
         """Returns a state's deduplication records (pins) after it has applied a task.
 
         The task's pin is added. Released pins are dropped, and so are old pins whose tasks can no longer exist
-        anywhere.
+        anywhere, and the oldest pins beyond `PINS_MAX`. The caller must write the result, because the list of released
+        pins is cleared.
 
         Args:
             stamp: the write's ballot and number. If pins are dropped, a hash of it is stored to signal that.

@@ -112,13 +112,13 @@ class ArchiveProgress:
         return tail, companions
 
     def expire(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, now_ms: int) -> int:
-        """Schedules the truncation of expired events. Returns the last one's sequence number; 0 if none expired.
+        """Schedules the truncation of the oldest expired events. Returns the last one's sequence number; 0 if none.
 
         Args:
             history_ms: the retention time.
             is_folded: the state is built from the events, so the host first replays them into a snapshot.
 
-        Complexity: reads O(log(events)) blocks of events, and at most FOLDED_MAX expired events.
+        Complexity: reads O(log(events)) blocks of events, and up to about FOLDED_MAX expired events.
         """
         begin, before_ms, place = tail_in(replica, state).begin, now_ms - history_ms, 0
         last = last_event_before(replica, state, before_ms)

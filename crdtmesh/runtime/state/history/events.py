@@ -17,7 +17,7 @@ class Event(NamedTuple):
     """One event of an actor.
 
     Attributes:
-        at_ms: when its turn ended, in Unix milliseconds, by the clock of the node that ran it.
+        at_ms: when its turn ended, in Unix milliseconds, by the voters' median clock.
         caller: the actor, client or forwarding node that made the call; empty for the node itself.
         action: the action that ran.
         name: the kind of event that the action emitted; empty if the event records the call or the state.

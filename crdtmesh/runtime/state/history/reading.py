@@ -89,7 +89,7 @@ def events_after(replica: Replica, state: EntryKey, after: int, *, most: int = B
     Args:
         state: the entry of the actor's state.
         after: the sequence number of the last event that the reader has; 0 for none.
-        most: the maximum number of events.
+        most: the page ends once it has this many events. It may have up to `PART` - 1 more.
 
     Complexity: O(BLOCK + events), independent of `after`.
     """
@@ -138,7 +138,7 @@ def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
 
 
 def last_event_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
-    """Returns the sequence number of the last event before a time, by binary search.
+    """Returns the sequence number of the last event before a time, by binary search; the truncation point if none is.
 
     Complexity: O(log(events)) blocks; O(1) if all events or no events are before the time.
     """

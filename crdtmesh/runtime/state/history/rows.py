@@ -172,7 +172,7 @@ class RowProgress:
         self.latest = UnconfirmedRows(self, 0)
 
     def step(self, replica: Replica, state: EntryKey, log: RowLog) -> tuple[RowLog, list[Part]]:
-        """Prepares the next write of a projection's state, moving out the rows that a majority has confirmed.
+        """Prepares the next write of a projection's state, moving out up to `MOVED_MAX` rows that a majority has.
 
         Returns the rows that stay embedded, and the changes that store the moved rows.
         """
