@@ -39,7 +39,7 @@ class Failures:
         losses: how many hosts died while it was in flight.
         reason: how its last execution failed.
         retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
-        is_transient: its last failure was transient, so the pause ends early if a host connects or leaves.
+        is_transient: its last failure was transient or not counted, so the pause ends early if a host comes or goes.
     """
 
     __slots__ = ("attempts", "is_transient", "losses", "reason", "retry_ns", "task", "task_list")
@@ -79,7 +79,7 @@ class Attempts:
         return failures
 
     def has_any(self, actor: ActorAddress) -> bool:
-        """Whether any task for this actor has failed at this node and is still waiting for or running a retry."""
+        """Whether any task for this actor has a failure record at this node."""
         return actor in self._by_actor
 
     def forget(self, key: EntryKey) -> None:
@@ -117,7 +117,7 @@ class Attempts:
         heapify(self._pauses)
 
     def due(self, most: int, now_ns: int) -> list[Failures]:
-        """Returns the failure records of up to `most` tasks whose retry is due."""
+        """Ends the pause of up to `most` tasks whose retry is due, and returns their failure records."""
         found: list[Failures] = []
         while self._pauses and self._pauses[0][0] <= now_ns and len(found) < most:
             until_ns, key = heappop(self._pauses)

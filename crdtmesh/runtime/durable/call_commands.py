@@ -168,7 +168,7 @@ class CallCommands:
         """Drops the call, message, job, dead letter or cron schedule with this id.
 
         The id may also name a projection's record of missed events, which is dropped, or its failing event, which is
-        skipped.
+        skipped. A schedule that an actor's code declares cannot be dropped.
 
         The reply is STATE_UNCHANGED if the id is unknown.
         """
@@ -231,7 +231,7 @@ class CallCommands:
     def _withhold_everywhere(
         self, system: str, name: str, expected: Sequence[str], done: Callable[[Sequence[ListedCall]], None]
     ) -> None:
-        """Asks all linked nodes not to start the calls with this id, then passes their rows to `done`.
+        """Keeps the calls with this id from starting here and on all linked nodes, then passes their rows to `done`.
 
         A node that has not received one of the calls yet cannot find it by the caller's id, and might start it on
         arrival. In that case all nodes are asked once more, with ids that are derived from the calls' keys

@@ -53,6 +53,8 @@ class Cancellation:
     def withhold(self, system: str, call_id: str, expected: Iterable[str]) -> list[tuple[ScheduledCall, bool]]:
         """Keeps the calls with this id from starting here. Returns (call, has already started here) pairs.
 
+        The pairs include the calls with this id that have ended here recently.
+
         Args:
             expected: the key-derived ids (`id_of`) of matching calls that other nodes have, and that may still arrive
                 here.

@@ -27,7 +27,8 @@ CLEAR_BATCH_NS: Final = 20_000_000
 CLEAR_BATCH_MAX: Final = 64
 """Completed tasks are removed in batches, after `CLEAR_BATCH_NS` or once `CLEAR_BATCH_MAX` have completed.
 
-If the node dies before it writes a batch, the tasks in it are delivered again.
+A batch is written at once if no task is in flight or the node is shutting down. If the node dies before it writes a
+batch, the tasks in that batch are delivered again.
 """
 
 CONFIRM_TIMEOUT_NS: Final = 60_000_000_000
@@ -54,7 +55,7 @@ class Completions:
         self._tickets = 0
 
     def complete(self, task: ScheduledCall, type_url: str, payload: bytes, pinned_in: EntryKey | None) -> None:
-        """Queues a call or message that has succeeded for removal from the store, which `flush` does in batches.
+        """Queues a successful task for removal by `flush`, and stores its reply call if a publisher asked for one.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
@@ -67,7 +68,7 @@ class Completions:
             self._pinned[task.key] = pinned_in
 
     def fail(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
-        """Makes a task a dead letter; see `DeadLetters.add`.
+        """Makes a task a dead letter (`DeadLetters.add`), emits `OneWayCallFailed`, and stores any reply call.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
@@ -77,7 +78,10 @@ class Completions:
         self._dead_letters.add(task, reason_of(failure), others, wall_ms=self._kernel.wall_ms)
 
     def flush(self, *, is_urgent: bool) -> list[ScheduledCall]:
-        """Removes the completed tasks from the store if their batch is full, old enough or urgent, and returns them."""
+        """Removes the completed tasks from the store if their batch is full, old enough or urgent, and returns them.
+
+        A read-only node returns the tasks too, although they stay stored.
+        """
         batch = self._batch
         if not batch or not (is_urgent or len(batch) >= CLEAR_BATCH_MAX or self._kernel.now_ns >= self._batch_ns):
             return []

@@ -66,7 +66,7 @@ class CronSchedule(NamedTuple):
         return (self.type_url, self.payload) == (other.type_url, other.payload)
 
     def next_ms(self) -> int | None:
-        """Returns the next occurrence, in Unix milliseconds."""
+        """Returns the next occurrence, in Unix milliseconds; None if there is none."""
         return self.times.after(self.last_ms)
 
     def call(self, tick_ms: int) -> DurableCall:

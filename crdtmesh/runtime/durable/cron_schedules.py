@@ -80,8 +80,8 @@ class _CachedSchedule:
         value: the stored bytes.
         schedule: the decoded schedule, with `last_ms` advanced to its last handled due time.
         created_ms: the stored time of its creation.
-        reset_ms: when this node found the creation time or the last handled due time to be in the future; 0 if neither
-            is.
+        reset_ms: when this node found the creation time or the last handled due time to be more than `AHEAD_MS_MAX` in
+            the future; 0 if neither is.
         due_ms: its next occurrence.
     """
 
@@ -130,7 +130,7 @@ class CronSchedules:
         is_offered: returns whether any node has a host of an actor.
 
     Attributes:
-        problems: by schedule, why its last write failed.
+        problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
     """
 
     def __init__(
@@ -344,7 +344,7 @@ class CronSchedules:
     def due(self, key: EntryKey) -> None:
         """Handles a wake-up for a cron schedule, or for a register with the progress of many schedules (a bucket).
 
-        If there may be calls to store, queues the bucket for `take`.
+        If there may be calls to store, queues the bucket for `take`. Also retries the creation of a declared schedule.
         """
         if is_bucket(key):
             self._ready[key] = None
@@ -374,7 +374,7 @@ class CronSchedules:
                 self._await_lease(key)
 
     def next_ns(self) -> int | None:
-        """Returns when to call `take` next. That is at least once a minute, to detect a clock that was set back."""
+        """Returns when to call `take` next, or None. While schedules exist, `take` checks the clock every minute."""
         if self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
             return self._kernel.now_ns
         return self._kernel.now_ns + _CLOCK_CHECK_NS if self._known else None
@@ -393,7 +393,7 @@ class CronSchedules:
         self._waiting.clear()
 
     def _postpone(self, bucket: _Bucket) -> None:
-        """Rechecks these due cron schedules later, because another node is responsible or their actor has no host."""
+        """Postpones the due schedules of a bucket that this node does not own, and removes orphaned schedules."""
         due, bucket.due = bucket.due, {}
         for key in due:
             self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
@@ -403,7 +403,7 @@ class CronSchedules:
     def _take(self, key: EntryKey, bucket: _Bucket) -> None:
         """Stores the calls of due cron schedules, atomically with their progress in the register `key` (their bucket).
 
-        Of a schedule's missed due times, only the latest gets a call.
+        Of a schedule's missed due times, only the latest gets a call, and only if the previous call has ended.
         """
         value, inside = self._stored(key)
         before = value if isinstance(value, bytes) else None

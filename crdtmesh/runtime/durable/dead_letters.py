@@ -95,12 +95,14 @@ class DeadLetters:
     def add(self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), *, wall_ms: int) -> None:
         """Replaces a task with its dead letter. The oldest dead letters are dropped if a limit is reached.
 
+        If the task's argument is too large for a dead letter, the argument is left out.
+
         Args:
             others: further changes in the same shard. They are written atomically with the dead letter, and expire with
                 it.
 
         Raises:
-            ReplicationError: nothing was changed.
+            ReplicationError: the task is still stored.
         """
         while len(self._sizes) >= COUNT_MAX or self._size_bytes >= SIZE_BYTES_MAX:
             self.drop(next(iter(self._sizes)), wall_ms=wall_ms)

@@ -39,7 +39,7 @@ from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
 
 # The most durable calls and messages (*tasks*) in flight for one actor, and in total. Both limits are far below the
-# capacity of a mailbox and of a node, so no task is refused, however many become due at once.
+# default capacity of a mailbox and of a node, so tasks do not fill either, however many become due at once.
 IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
@@ -53,7 +53,7 @@ WITHHOLD_NS: Final = 5_000_000_000
 """How long a task is kept from starting after a node has announced that it wants to cancel the task."""
 
 RECENT_MAX: Final = 1_024
-"""How many recently completed calls are remembered, counting only calls that have a caller-assigned id.
+"""How many recently ended calls are remembered, counting only calls that have a caller-assigned id.
 
 Another node may try to cancel such a call before it has received the call's removal. This node can then report that the
 call has already run.
@@ -169,7 +169,7 @@ class Dispatcher:
         return key in self._runs
 
     def withhold(self, key: EntryKey) -> bool:
-        """Keeps a task from starting for `WITHHOLD_NS`. Returns False if its handler has already started."""
+        """Keeps a task from starting for `WITHHOLD_NS`. Returns False if it has already reached a host or a peer."""
         if key in self._runs and not self._recall(self._runs[key]):
             return False
         self.withhold_ids([id_of(key)])
@@ -438,7 +438,7 @@ class Dispatcher:
             self._failed(run, failure, is_charged=run.task.key == culprit)
 
     def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
-        """Pauses a task that has failed until its next attempt, or makes it a dead letter."""
+        """Pauses a failed task until its next attempt, or makes it a dead letter. A removed task is only forgotten."""
         task, failures = run.task, self.attempts.of(run.task_list, run.task)
         is_open = self._is_open(failures)
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None

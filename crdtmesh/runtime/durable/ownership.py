@@ -8,7 +8,7 @@ members change. The register changes in three ways:
                catches up with a majority and with the previous owner, so that it repeats no completed task.
     transfer   the owner writes the name of the proposed node, once it has nothing in flight.
     takeover   the proposed node replaces an owner that it considers dead, if a majority has no link to it
-    (`witnesses`).
+               (`witnesses`).
 
 An actor whose opaque state is written under ballots needs no register: its activation's ballot fences other nodes, and
 the state remembers which tasks it has applied (`turns.task_pins`).
@@ -53,8 +53,8 @@ It lets the nodes' member lists converge, so that the queue does not bounce betw
 PREVIOUS_WAIT_NS: Final = 10_000_000_000
 """How long a queue's new owner waits for a previous owner that is alive but not linked to it.
 
-The new owner must learn which tasks the previous owner completed. After this time, that node has either been declared
-dead, or its writes have arrived through other nodes.
+The new owner must learn which tasks the previous owner completed. After this time, either the previous owner has been
+declared dead, or its writes have arrived through other nodes.
 """
 
 TRANSFER_WAIT_NS: Final = 2_000_000_000
@@ -191,7 +191,7 @@ class Ownership:
         return holding is not None and holding.record == self._record(name)
 
     def changed(self, key: EntryKey) -> str:
-        """Handles a changed internal (`_mesh`) entry. If it records a queue's owner, returns the queue's name."""
+        """Handles a changed `_mesh` entry. Returns a queue's name if the entry records its owner, and otherwise ""."""
         if key.key.startswith(_STAND_IN_PREFIX) and key.type_name == _STAND_IN_TYPE:
             self._read_stand_in(key)
         elif key.key.startswith(_QUEUE_PREFIX) and key.type_name == OPAQUE_TYPE:
@@ -306,7 +306,8 @@ class Ownership:
     def _write(self, name: str, before: _Record | None, owner: str, previous: str) -> None:
         """Sets a queue's owner by compare-and-set.
 
-        A node that names itself holds the queue once a majority confirms.
+        A node that names itself holds the queue once a majority confirms. Does nothing for `WRITE_PAUSE_NS` after a
+        failed write.
         """
         if self._wrote_recently(name) and self._written[name][1]:
             return
@@ -353,10 +354,10 @@ class Ownership:
                 )
 
     def _read_stand_in(self, key: EntryKey) -> None:
-        """Reads the set of queues whose tasks a node has been running without a majority (its *stand-in set*).
+        """Refreshes the cached copy of a *stand-in set*: the queues that one node has run without a majority.
 
-        If a queue that this node owns has left the set, this node first fetches its peers' writes, so that it does not
-        repeat the tasks that the other node completed.
+        Wakes the queues that have left the set. If the local node holds such a queue, it begins a catch-up round, so
+        that it does not repeat the tasks that the stand-in completed.
         """
         node, view = key.key.removeprefix(_STAND_IN_PREFIX), self._kernel.replica.read(key)
         value = None if view is None else view.value()

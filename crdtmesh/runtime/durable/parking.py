@@ -12,8 +12,8 @@ from crdtmesh.runtime.durable.task import TaskList
 class Parking:
     """Tracks which actors' due tasks the dispatcher should try to start, and which it has set aside (*parked*).
 
-    A task list is parked while this node may not run its tasks. It costs no work until `wake_queue` is called for its
-    queue, the set of task lists that one node owns.
+    A task list is parked while this node may not run all its tasks. It costs no work until it is woken or probed. A
+    *queue* is a set of task lists that one node owns.
     """
 
     def __init__(self) -> None:

@@ -166,7 +166,7 @@ class Gaps:
         """Compares a projection's offsets with the events of deleted actors that are recorded as missed by it.
 
         The node that deleted a followed actor may have had outdated offsets, and so may have counted applied events as
-        missed.
+        missed. These events are removed from the gaps.
         """
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():

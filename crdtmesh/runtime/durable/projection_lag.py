@@ -36,7 +36,7 @@ class Unapplied(NamedTuple):
 
 
 def start_of(replica: Replica, following: ProjectionSource, source: EntryKey) -> int:
-    """Returns the offset at which a projection's handler starts in a followed actor's history, if none is stored."""
+    """Returns the offset at which a handler that has no stored offset starts in a followed actor's history."""
     since_ms = following.since_ms(replica)
     if since_ms is None:
         return tail_in(replica, source).last

@@ -48,8 +48,8 @@ _RESOLVE_AGAIN_NS: Final = 500_000_000
 def is_followed(key: EntryKey) -> bool:
     """Whether a change of this entry can concern projections.
 
-    That holds for every opaque state, which may have events, and for the entries that record a projection's handlers,
-    their start times and their missed events.
+    That holds for every opaque state outside `_mesh`, because it may have events. It also holds for the entries that
+    record a projection's handlers, their start times and their missed events.
     """
     if key.system == MESH_SYSTEM:
         return False
@@ -147,7 +147,10 @@ class ProjectionSources:
         return self._by_source.get((source.system, source.key.partition(INSTANCE_SEPARATOR)[0]), [])
 
     def declare(self, definition: ActorDefinition) -> None:
-        """Records a host's definition of an actor, if the actor is or was a projection."""
+        """Records a host's definition of an actor that is or was a projection.
+
+        If its handlers have changed, stops the projection until `owners_changed` starts it again.
+        """
         actor = definition.address
         before = self._declared.get(actor)
         if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
@@ -171,7 +174,7 @@ class ProjectionSources:
                 self._schedules.schedule_at(0, tracks_key(actor))
 
     def owns(self, following: ProjectionSource) -> bool:
-        """Returns True if this node delivers events to a handler."""
+        """Whether this node delivers events to a handler. Stops the projection if this node may no longer run it."""
         owned = self.owned.get(following.actor)
         if owned is not None and not (self._kernel.all_support_work and self._owns(following.actor)):
             self._release(following.actor)

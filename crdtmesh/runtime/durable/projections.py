@@ -216,7 +216,10 @@ class Projections:
         self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
 
     def _check(self, task: Task) -> None:
-        """Delivers a followed actor's next events to one handler, unless some are in flight or a retry is not due."""
+        """Delivers a followed actor's next events to one handler, unless some are in flight or a retry is not due.
+
+        If the projection has reached its in-flight limit, the delivery is queued.
+        """
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()
         if not self.sources.owns(task.following) or task in lane.batches:
@@ -292,7 +295,10 @@ class Projections:
                 yield task, problem.reason
 
     def retry(self, name: str, *, skips: bool = False) -> bool:
-        """Retries or skips the event with this id, on which a projection fails. Returns False if it is unknown here."""
+        """Retries or skips the event with this id, on which a projection fails.
+
+        Returns False if the id is unknown here, or if `skips` is set and no particular event causes the failure.
+        """
         for task, problem in list(self._problems.items()):
             if id_of(task) == name and self.sources.owns(task.following) and not (skips and problem.event is None):
                 self._problems[task] = problem._replace(retry_ns=0, is_skipped=skips or problem.is_skipped)

@@ -1,7 +1,8 @@
 """The retry decision for durable calls, messages and jobs: exponential backoff with jitter, then a dead letter.
 
-A failure is either *transient* or an *attempt*. A transient failure, such as a missing host or a full mailbox, ran no
-handler and is retried without limit. An attempt ran the handler, or may have, and counts toward the policy's limit.
+A *transient* failure, such as a missing host or a full mailbox, changed nothing and is retried without limit. An
+unknown action is retried for `UPGRADE_MS_MAX`. Every other failure is an *attempt*, which counts toward the policy's
+limit.
 """
 
 from hashlib import blake2b
@@ -17,7 +18,7 @@ MS_NS: Final = 1_000_000
 TRANSIENT_DELAY_MS: Final = 5_000
 """The pause before a task is retried after a transient failure, such as a missing host.
 
-The pause ends early if a host connects.
+For calls and messages, the pause ends early if a host connects or leaves.
 """
 
 UPGRADE_MS_MAX: Final = 24 * 3_600_000

@@ -137,7 +137,7 @@ class ScheduledCalls:
             yield key
 
     def next_ms(self) -> int | None:
-        """Returns the next due time, in Unix milliseconds."""
+        """Returns the earliest time in the heap of due times, in Unix milliseconds; None if the heap is empty."""
         return self._due[0][0] if self._due else None
 
     def next_ns(self) -> int | None:

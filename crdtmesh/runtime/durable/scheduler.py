@@ -196,7 +196,10 @@ class Scheduler:
         self._arm()
 
     def stop(self, actor: ActorAddress) -> None:
-        """Ends the timers of an actor that was stopped or deleted, on all nodes, until its next activation."""
+        """Ends the timers and declared cron schedules of an actor that was stopped or deleted, on all nodes.
+
+        The timers start again at the actor's next activation.
+        """
         self._timed.forget(actor, wall_ms=self._kernel.wall_ms)
         self._timers.forget(actor)
         self.crons.end(actor)
@@ -278,7 +281,7 @@ class Scheduler:
     # --- commands
 
     def schedule(self, turn: Turn, now_ns: int) -> None:
-        """Stores a delayed call and acknowledges it. It replaces waiting calls with the same caller-assigned id."""
+        """Stores a delayed call and acknowledges it. It replaces stored calls with the same caller-assigned id."""
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
@@ -409,7 +412,7 @@ class Scheduler:
         return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     def _take_over(self) -> None:
-        """Starts the timers and creates the cron schedules of the actors that this node has become the owner of."""
+        """Starts the timers and updates the declared cron schedules of a batch of actors that this node now owns."""
         for actor in self._timed.take_candidates():
             definition = self._hosts.definition(actor)
             if definition is None or not self._router.owns(actor):

@@ -84,7 +84,7 @@ class Source(Protocol):
     """Supplies the dispatcher with the due tasks of one kind: calls or messages."""
 
     def take_woken(self) -> Iterable[TaskList]:
-        """Returns the per-actor task lists that have gained due tasks, or lost their last, since the previous call."""
+        """Returns the task lists whose due tasks may have changed, or may now start, since the previous call."""
 
     def next_ns(self) -> int | None:
         """Returns the time at which to call `take_woken` next; it may be early."""

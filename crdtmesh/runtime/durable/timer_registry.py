@@ -80,7 +80,7 @@ class TimerRegistry:
         self._candidates = deque(self._known)
 
     def take_candidates(self) -> Iterator[ActorAddress]:
-        """Yields up to `SLICE` actors whose timers this node may have to start."""
+        """Dequeues and yields up to `SLICE` actors whose timers this node may have to start."""
         candidates = self._candidates
         for _ in range(min(SLICE, len(candidates))):
             yield candidates.popleft()

@@ -99,7 +99,10 @@ class Timers:
             self._store(actor, {})
 
     def due(self, *, now_ns: int) -> list[DueTimer]:
-        """Returns the timers that are due, each once however late it is. Complexity: O(log timers) for each."""
+        """Returns the timers that are due, each once however late it is, and schedules their next occurrences.
+
+        Also stores the present time for the timers that store their occurrences. Complexity: O(log timers) for each.
+        """
         found = []
         while self._due and self._due[0][0] <= now_ns:
             due_ns, epoch, index, address = heappop(self._due)

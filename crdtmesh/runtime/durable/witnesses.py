@@ -45,7 +45,10 @@ class Witnesses:
         self.listeners: list[Callable[[], None]] = []
 
     def is_missing(self, node: str) -> bool:
-        """Whether a majority of the voters has no link to a node. Asks them if their reports are old."""
+        """Whether a majority of the voters has no link to a node, according to their recent reports.
+
+        Returns False if this node has a link to it. Otherwise also asks the voters again, at most once per `ASK_NS`.
+        """
         kernel, lease = self._kernel, self._kernel.replica.lease
         if node in self._routes.reachable:
             return False

@@ -6,8 +6,9 @@ announces its consumers as part of its *offer*, the description of an actor that
 consumers, and so get no such calls.
 
 Messages are assigned round-robin. A consumer is skipped while its *window*, the limit on its unacknowledged messages,
-is full. It is also skipped if it has not responded for `STALLED_NS` while another consumer is working. A consumer that
-never acknowledges therefore delays only the messages that it already holds.
+is full. While another consumer is working, a consumer is also skipped if it has not responded for `STALLED_NS`, or if a
+delivery to it failed without a response within that time. A consumer that never acknowledges therefore delays only the
+messages that it already holds.
 """
 
 from collections.abc import Collection, Mapping, Sequence

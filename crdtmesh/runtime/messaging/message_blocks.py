@@ -175,7 +175,10 @@ class Blocks:
         return self._place
 
     def block(self, group: Group, message: Message, shard: int) -> EntryKey:
-        """Returns the entry in this shard for a consumer group's next message; a new entry if the last is full."""
+        """Assigns a consumer group's next message to an entry in this shard, and returns the entry's key.
+
+        A new entry is started if the last one is full.
+        """
         size = len(message.payload) + len(message.type_url)
         block, messages, size_bytes = self._open.pop((shard, group), (None, 0, 0))
         if block is None or messages >= MESSAGES_MAX or (messages and size_bytes + size > BYTES_MAX):

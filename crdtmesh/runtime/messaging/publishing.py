@@ -133,8 +133,9 @@ class Publishing:
     def _has_met_all(self) -> bool:
         """Returns whether this node is linked to all live nodes, and has caught up with them since the last new link.
 
-        Just after a start, catching up with a majority is not enough. A peer that has no link to this node yet
-        acknowledges a new subscription without sending it here, and that peer need not be in the majority.
+        Begins a catch-up round if there is a new link. Just after a start, catching up with a majority is not enough. A
+        peer that has no link to this node yet acknowledges a new subscription without sending it here, and that peer
+        need not be in the majority.
         """
         linked = frozenset(self._routes.reachable)
         if not linked <= self._met:
@@ -180,7 +181,7 @@ class Publishing:
         self._batches.flush()
 
     def await_ready(self, caller: CallerId, call_id: int) -> None:
-        """Replies to a client's request as soon as this node knows all subscriptions and can publish (`is_ready`)."""
+        """Replies to a client's request as soon as this node may publish durable messages (`is_ready`)."""
 
         def step(turn: Turn) -> bool:
             if is_ready := self.is_ready:
@@ -191,7 +192,10 @@ class Publishing:
             self._run(turn, partial(step, turn))
 
     def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
-        """Stores a durable subscription, and replies once the linked nodes have it (`STATE_CHANGED` if it is new)."""
+        """Stores a durable subscription, and replies once the linked nodes have it or `CONFIRM_MS` has passed.
+
+        The reply is `STATE_CHANGED` if the subscription is new.
+        """
         if (turn := self._admit(caller, call_id, actor.system)) is not None:
             self._run(turn, partial(self._subscribe, turn, actor, topic))
 
@@ -236,7 +240,7 @@ class Publishing:
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
 
     def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:
-        """Runs a request's `step` now, and retries it periodically until it returns True.
+        """Runs a request's `step` now, and retries it periodically until it returns True or the request ends.
 
         With `is_ordered`, the requests that are already waiting are retried first, which keeps messages in order.
         """

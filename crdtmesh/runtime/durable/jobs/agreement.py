@@ -96,7 +96,7 @@ class JobAgreement:
         self._cancellations[job.id] = _Cancellation(ending, job.generation, self._kernel.now_ns + CANCEL_NS)
 
     def cancellation(self, job: Job) -> CallFailure | None:
-        """Returns the failure with which this node is trying to end a job, or None."""
+        """Returns the failure with which this node is trying to end a job, or None. Drops an outdated request."""
         found = self._cancellations.get(job.id)
         if found is not None and found.generation == job.generation and self._kernel.now_ns < found.until_ns:
             return found.ending
@@ -138,7 +138,7 @@ class JobAgreement:
             self.request_ballot(job.id)
 
     def _decides_alone(self, job: Job) -> bool:
-        """Whether no other node can give the job another outcome."""
+        """Whether a job's outcome needs no round: no other node can give it another, or older nodes' rules apply."""
         if self._store.is_legacy(job):
             return True
         if job.node != self._here:
@@ -160,11 +160,11 @@ class JobAgreement:
         return bool(self._queued)
 
     def is_in_flight(self, job: str) -> bool:
-        """Whether a request to the voters about this job is in flight. The job is examined again when it ends."""
+        """Whether a request to the voters about this job is in flight. Its response triggers the next step."""
         return job in self._latest
 
     def request_ballot(self, job: str) -> None:
-        """Queues a request for a ballot, to claim, take over or end a job. Does nothing while a round is in flight.
+        """Queues a request for a ballot, to claim, take over or end a job, unless the job has a round in flight.
 
         `_next_version` decides what is written under the ballot.
         """

@@ -102,8 +102,8 @@ class Attempts:
         self._by_call: dict[int, Attempt] = {}
         self._unwritten: dict[str, Attempt] = {}
         self._suspects: dict[str, HostId] = {}
-        # Attempts that were cancelled or timed out, and whose handlers still count toward their host's concurrency
-        # limit.
+        # Ended attempts, until `take_freed` sees that their turns are done. The handler of a cancelled or timed-out
+        # attempt may still be running, and counts toward its host's concurrency limit.
         self._stopping: list[Attempt] = []
 
     def __len__(self) -> int:
@@ -124,7 +124,7 @@ class Attempts:
         return list(self._suspects.values())
 
     def begin(self, record: Record, host: Host, *, is_failover: bool) -> bool:
-        """Hands a job to a host. Returns False if this node has too many calls in flight."""
+        """Hands a job to a host. Returns False if the job's call is not stored, or the router does not admit it."""
         job, now_ns = record.job, self._kernel.now_ns
         call = self._store.call_of(job)
         if call is None:
@@ -204,7 +204,7 @@ class Attempts:
     # --- stopping
 
     def stop_if_outdated(self, name: str, record: Record | None) -> None:
-        """Cancels the handler of a job that has ended or has another owner."""
+        """Cancels the handler of a job that has ended, was retried as a dead letter, or has another owner."""
         attempt = self._by_job.get(name)
         if attempt is not None and self._version_of(attempt, record) is None:
             self._stop(attempt)
@@ -236,7 +236,7 @@ class Attempts:
         self._stopping.append(attempt)
 
     def take_freed(self) -> list[Kind]:
-        """Returns the (actor, action) pairs that may start another job, because a handler has returned meanwhile."""
+        """Forgets the ended attempts whose handlers have returned, and returns their (actor, action) pairs."""
         if not self._stopping:
             return []
         freed = [each.job.kind for each in self._stopping if each.turn.phase is TurnPhase.DONE]

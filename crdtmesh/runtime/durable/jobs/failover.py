@@ -1,7 +1,8 @@
 """Decides which job-owning nodes have failed, and which node takes over each of their jobs.
 
 A node acts only on failures that it has observed while it had a majority. Otherwise a node that returns from a
-partition, and still considers everybody dead, would take over healthy jobs.
+partition, and still considers everybody dead, would take over healthy jobs. The exception is a mesh of exactly two
+voters: after a grace period, each treats the other as failed if it is unreachable.
 """
 
 from typing import Final
@@ -17,7 +18,7 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 MISSING_NS: Final = 5_000_000_000
 """How long a job's owner must have been both unreachable and missing from the members before it counts as failed.
 
-An ordinary restart takes less, so it does not cause a takeover.
+An ordinary restart takes less, so it causes no takeover. The same wait applies to an owner whose disk has failed.
 """
 
 
@@ -66,7 +67,7 @@ class Failover:
         return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
 
     def is_orphan(self, job: Job) -> bool:
-        """Whether the owner of a job has failed."""
+        """Whether the owner of a job has failed. An owner that has recovered is removed from `failed`."""
         if job.node in self.failed and not self._has_failed(job.node):
             # The owner is back. Remove it, so that `update` reports its next failure and its jobs are examined again
             # then.

@@ -55,7 +55,7 @@ Its cost grows with the number of nodes and of job actions, not with the number 
 """
 
 SLICE: Final = 200
-"""The most jobs that one loop iteration examines or starts. Each takes up to 0.1 ms."""
+"""The most jobs that are examined from one queue, or started for one action, at a time. Each takes up to 0.1 ms."""
 
 _CALL_LOST: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's argument is on no node")
 
@@ -382,7 +382,10 @@ class Jobs:
         self._woken[kind] = None
 
     def _place(self, record: Record) -> bool:
-        """Starts a job on a local host, or makes another node its owner. Returns False if the job has to wait."""
+        """Starts a job on a local host, or makes another node its owner. Returns False if the job has to wait.
+
+        Fails the job if it has been due for a day and none of its actor's hosts has its action.
+        """
         job = record.job
         is_owner = self._may_start_as_owner(job)
         place = self._slots.choose(job, self._attempts.hosts_with_suspect(), may_transfer=is_owner)

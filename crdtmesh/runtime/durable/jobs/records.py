@@ -12,6 +12,8 @@ and readers take the version with the highest rank. Clocks therefore never decid
 | `final:failover:NODE` | An outcome decided by the survivor of two voters. |
 | `final:ballot:HEX` | The outcome that a majority has confirmed. |
 
+A version in the legacy format that has ended outranks `ballot:HEX`.
+
 `failover:NODE` records an attempt by a *survivor*, one of exactly two voters while the other is unreachable. It has no
 rank, because it does not change the owner.
 
@@ -118,7 +120,7 @@ class Job(NamedTuple):
         failures: how many attempts count against the retry policy.
         crashes: how many hosts crashed while it was running, up to `SUSPECT_LOSSES`.
         is_claimed: the owner may start it, because a majority has confirmed the ballot or the id cannot exist twice.
-        is_local: it was accepted without a majority. No other node may take it over or cancel it.
+        is_local: it was accepted without a majority. Other nodes leave it alone (`Failover.is_protected`).
         is_placed: it has been transferred or started, so it is not transferred again if its owner has a free slot.
         reason: why the last attempt failed, while the job waits for a retry.
         traceback: the traceback of the attempt that ended the job.
@@ -190,8 +192,8 @@ class Job(NamedTuple):
     def ballot(self) -> Ballot | None:
         """The ballot under which this version of the job was written, or None.
 
-        A submission that no majority has accepted yet has no ballot, and neither has a version that one of exactly two
-        voters wrote alone. Versions in the format of older releases count as ballot zero.
+        A submission that is not claimed yet (`SUBMITTED`) has no ballot, and neither has a version that one of exactly
+        two voters wrote alone. Versions in the format of older releases count as ballot zero.
         """
         if self.label in (LEGACY, BALLOT):
             return NO_BALLOT

@@ -41,7 +41,7 @@ class Slots:
         self._held_until: dict[Kind, int] = {}
 
     def received(self, kind: Kind) -> None:
-        """Records that another node has transferred a job here, which pauses onward transfers for `HOLD_NS`."""
+        """Pauses onward transfers for `HOLD_NS` after a job was transferred here. A running pause is not extended."""
         self._held_until.setdefault(kind, self._kernel.now_ns + HOLD_NS)
 
     def release_holds(self) -> list[Kind]:

@@ -254,7 +254,10 @@ class JobStore:
         self.refresh(job.id)
 
     def tidy(self, record: Record) -> None:
-        """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late."""
+        """Cleans up after an ended job: removes this node's duplicate submission, or an argument that arrived late.
+
+        If an older node has dropped a job that this node owns, writes the missing outcome.
+        """
         job, own = record.job, SUBMITTED + self._here
         submission = next((each for each in record.versions if each.label == own and not each.is_final), None)
         if submission is not None:

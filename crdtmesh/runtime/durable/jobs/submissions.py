@@ -64,7 +64,7 @@ class Submissions:
     def submit(self, turn: Turn, now_ns: int) -> None:
         """Stores a job and acknowledges it.
 
-        Submitting a known id again is acknowledged too, and starts no second job.
+        Submitting a known id again starts no second job. It is refused if the actor or action differs.
         """
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
@@ -106,7 +106,8 @@ class Submissions:
         """Returns a new job as it is first stored, with its initial ballot if it can have one.
 
         If no other node can have a job with this id, the job gets ballot zero, which needs no consensus round, and may
-        start at once. Otherwise this node must first claim the job under a ballot.
+        start at once. Otherwise this node must first claim the job under a ballot. While the mesh has older nodes, the
+        job is returned unchanged, in the legacy format.
         """
         if not self._kernel.records_owners:
             return job

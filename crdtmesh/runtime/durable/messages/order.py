@@ -90,7 +90,10 @@ class MessageOrder:
         return False
 
     def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
-        """Whether this node still waits for a replication event that the same process wrote earlier in this shard."""
+        """Whether this node still waits for a replication event that the same process wrote earlier in this shard.
+
+        Also records when a gap was first seen, and up to which dot the wait is over.
+        """
         now_ns = self._kernel.now_ns
         source = block.system, self._replica.shard_of(block), dot >> DOT_BITS
         before = self._complete.get(source, dot >> DOT_BITS << DOT_BITS)

@@ -99,7 +99,10 @@ class DurableMessages:
     # --- publishing
 
     def refusal(self, system: str, broadcast: Broadcast) -> tuple[ErrorCode, str] | None:
-        """Returns why a message cannot be accepted: it is too large, or the backlog of a subscriber is full."""
+        """Returns why a message is refused (it is too large, or a subscriber's backlog is full), or None.
+
+        May drop the oldest messages of abandoned subscribers to make room (`BacklogLimits.refusal`).
+        """
         groups, size_bytes = self._channels.groups(system, broadcast.channel, broadcast.action), len(broadcast.payload)
         backlogs = [self._backlogs[group] for group in groups if group in self._backlogs]
         return size_refusal(size_bytes, len(groups)) or self.limits.refusal(backlogs, size_bytes)
@@ -286,7 +289,7 @@ class DurableMessages:
             self._ready[group] = None
 
     def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
-        """Makes a message that the dispatcher had taken available again, unless it has been removed since."""
+        """Returns a message from the dispatcher to its backlog for redelivery, unless the message was removed."""
         block, name = block_of(task.key)
         if (backlog := self._backlog_of(block)) is not None:
             backlog.release(name)
@@ -325,7 +328,7 @@ class DurableMessages:
         return "" if self.has_host(actor) else "no host or reader is connected"
 
     def keys(self, most: int) -> list[tuple[int, EntryKey]]:
-        """Returns the publish times and keys of the `most` oldest messages. Sorts all entries that store messages."""
+        """Returns the publish times and keys of up to `most` messages from the oldest blocks. Sorts all blocks."""
         found: list[tuple[int, EntryKey]] = []
         blocks = [
             (size[0], block, each.group) for each in self._backlogs.values() for block, size in each.blocks.items()
