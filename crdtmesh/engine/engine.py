@@ -68,12 +68,12 @@ def wall_clock_ms() -> int:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Engine:
-    """Does the I/O and timing for two sans-I/O state machines: `Replica` (replication) and `Runtime` (actors).
+    """Does I/O and timing for the sans-I/O state machines `Replica` (replication), `Runtime` (actors) and `Watches`.
 
     Args:
         replica: must be loaded and not yet used.
         runtime: the same node's runtime.
-        write: gives the store a numbered batch of records to commit, which calls `commits.finished` when it is done.
+        write: gives the store a numbered batch of records to commit. The store then calls `commits.finished`.
         send: gives a message to a peer's link; returns False if the link does not accept it.
         wall_ms: wall-clock time, for the hybrid clock.
 
@@ -149,7 +149,7 @@ class Engine:
         return runtime
 
     def agreed_ms(self) -> int:
-        """Returns the median of the voters' wall clocks, in Unix milliseconds.
+        """Returns the median of the voters' wall clocks in Unix milliseconds, or this node's clock if that is close.
 
         A call's delay must be added to this time, because this clock also decides when the call is due.
         """
@@ -320,7 +320,7 @@ class Engine:
     async def drain(self) -> None:
         """Refuses new calls, ends all watches, and waits until the calls in flight have their replies.
 
-        It then ends all subscriptions, even if it is cancelled because it took too long.
+        Then ends all topic subscriptions, even if the wait is cancelled because it took too long.
         """
         self.watches.close()
         self.runtime.drain()

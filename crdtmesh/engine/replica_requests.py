@@ -90,7 +90,9 @@ class ReplicaRequests:
         await self._ticket(ticket)
 
     async def prepare(self, key: EntryKey, *, timeout_ns: int) -> Ballot:
-        """Gets a majority's promise for a new ballot, joins their states, and returns it; see `Replica.prepare`.
+        """Gets a majority's promise for a new ballot, joins the voters' states, and returns the ballot.
+
+        See `Replica.prepare`.
 
         Raises:
             CommitLost, LevelUnreached: as in `read_at`.
@@ -106,7 +108,7 @@ class ReplicaRequests:
         """Fetches all events and Paxos promises of a majority, before a voter is removed; see `Replica.take_over`.
 
         Raises:
-            CommitLost, LevelUnreached: as in `read_at`, or the voter list changed meanwhile.
+            CommitLost, LevelUnreached: as in `read_at`, or the voter list changed or another handoff began meanwhile.
         """
         ticket = self._tickets.new()
         self._replica.take_over(ticket, timeout_ns=timeout_ns, now_ns=self._clock_ns())

@@ -148,7 +148,7 @@ class WatchStreams:
         }
 
     def advance(self, watch: Watch) -> None:
-        """Drops the first batch in a watch's queue, because the reader has received it."""
+        """Records that the reader has received a watch's first queued batch. Wakes the engine if more is pending."""
         if self.watches.advance(watch):
             self._wake()
 

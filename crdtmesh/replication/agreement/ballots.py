@@ -23,7 +23,7 @@ class Ballot(NamedTuple):
     """A position in the order of activations. Ballots are compared as tuples.
 
     Attributes:
-        counter: greater than any counter that the proposing node had seen or used.
+        counter: greater than any counter that the proposing process had used, or had seen for this entry.
         replica_id: identifies the proposing node's process, so that no two nodes have the same ballot.
     """
 

@@ -108,9 +108,9 @@ class Promises:
         return Ballot(self._last, replica_id)
 
     def promise(self, key: EntryKey, ballot: Ballot, *, is_stored: bool = True) -> Ballot:
-        """Promises a ballot if it is higher than the current promise.
+        """Promises a ballot if its counter is greater than that of the current promise.
 
-        Returns `ballot` if it was promised, and otherwise the existing promise that blocks it.
+        Returns `ballot` if it is now promised or already was, and otherwise the existing promise that blocks it.
 
         Args:
             is_stored: whether the promise is also written to disk.

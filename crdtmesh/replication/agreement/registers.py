@@ -57,7 +57,7 @@ def plain(stored: Any) -> PlainValue:
     """Converts a register's stored value to the value that users see, without the internal tags.
 
     A linearizable register gives its plain value, or None if it is empty. An opaque state gives its type URL, bytes and
-    tags.
+    tags. Any other value is returned unchanged.
     """
     match stored:
         case [str(type_url), bytes(data), Mapping()] if type_url == LINEARIZABLE_URL:
@@ -71,7 +71,10 @@ def plain(stored: Any) -> PlainValue:
 
 
 def current(store: RegisterStore) -> Any:
-    """Returns the winner among a register's concurrent values, with its internal tags; None if it is empty."""
+    """Returns the winner among a register's concurrent values, with its internal tags.
+
+    Returns None if the register is empty or the winner cannot be decoded.
+    """
     if not store:
         return None
     return decoded(max(store.values()) if len(store) == 1 else by_rank(store)[0])

@@ -1,4 +1,4 @@
-"""Catch-up: decides when a replica has the events that its peers had, so that it may count toward quorums.
+"""Catch-up: decides when a replica has the events that its peers had, so that it may become a voter of a system.
 
 A shard has caught up once it has applied its *target*: the first set of applied events that a peer reports for it.
 Waiting for equality would not work, because under load a peer is always a few events ahead. A system has caught up when

@@ -8,7 +8,7 @@ arrived or been lost.
 The grace period estimates the longest usual time from a round's first message (DIGEST) to its response, including
 commits on both sides. It is computed from the mean and deviation, like TCP's retransmission timeout (RFC 6298). It is
 capped at the shortest time between two rounds, so a lost push is repaired by the second round: events that are too new
-for the first round are old enough by then. With a push tree, the forwarding delay is added to it.
+for the first round are old enough by then. If pushes are forwarded, their delay is added after the cap.
 """
 
 from collections import deque
@@ -32,7 +32,7 @@ class Grace:
     """Estimates the grace period: how long a push may still be in flight, so that repairing it would be wasted."""
 
     def __init__(self, options: ReplicationOptions) -> None:
-        # The total time that a push may wait at the nodes that batch and forward it along the broadcast tree.
+        # The total time that a push may wait at the nodes that batch and forward it.
         self._held_ns = 0
         self._max_ns = options.repair_interval_ns - options.repair_jitter_ns
         self._min_ns = min(self._max_ns, options.repair_interval_ns // _FLOOR_SHARE)
@@ -42,7 +42,7 @@ class Grace:
         self.ns = self._max_ns
 
     def hold(self, held_ns: int) -> None:
-        """Sets how long forwarding along the broadcast tree may delay a push. Anti-entropy waits that much longer."""
+        """Sets how long forwarding between neighbours may delay a push. Anti-entropy waits that much longer."""
         if held_ns != self._held_ns:
             self._held_ns = held_ns
             self._settle()

@@ -17,8 +17,8 @@ most differences are pushes in flight, so A sends only the events that are older
 records the events that only B has. If A still lacks B's events one grace period later, it requests them with a REPAIR
 that has only A's applied set and no entries.
 
-If pushes are forwarded along a tree (`push.tree`), rounds back off exponentially until a link fails or an event is
-found missing.
+If pushes are forwarded between neighbours (`push.tree`), rounds back off exponentially until a link changes or an event
+is found missing.
 """
 
 import hashlib
@@ -55,12 +55,12 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# For this many anti-entropy rounds, a peer that may have missed pushes gets full repairs: all events that it lacks,
+# For this many round intervals, a peer that may have missed pushes gets full repairs: all events that it lacks,
 # including those too recent for a normal round. There are two, because a slow disk may delay the first round.
 _ROUNDS_IN_FULL: Final = 2
 
-# If pushes are forwarded along a tree, the gap between anti-entropy rounds doubles while nothing is missing, up to this
-# many round intervals.
+# If pushes are forwarded between neighbours, the gap between anti-entropy rounds doubles while nothing is missing, up
+# to this many round intervals.
 _SKIPPED_ROUNDS_MAX: Final = 32
 
 
@@ -117,7 +117,8 @@ class Repairer:
     def begin_round(self, relay: Relay) -> None:
         """Starts an anti-entropy round by sending one peer the hashes of this replica's applied events (DIGEST).
 
-        A peer that missed pushes is chosen first, and is sent all events that it lacks, even recent ones.
+        A peer that missed pushes is chosen first, and is sent all events that it lacks, even recent ones. If pushes are
+        forwarded, the round may be skipped (`_choose_with_backoff`). Also drops the repairs that have timed out.
         """
         outbox, now_ns = self._kernel.outbox, self._kernel.now_ns
         timeout_ns = self._options.repair_timeout_ns
@@ -136,11 +137,11 @@ class Repairer:
                 self.ask(chosen)
 
     def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
-        """Chooses the peer for an anti-entropy round if pushes are forwarded along a tree, or None to skip the round.
+        """Chooses the peer for an anti-entropy round if pushes are forwarded, or None to skip the round.
 
-        Most rounds are skipped while nothing is missing. Events that arrive by repair are not forwarded along the tree,
-        so the tree neighbours probably lack them too. After a repair, rounds therefore go to the neighbours until those
-        events are old enough to be repaired (the grace period), and then once more to each neighbour.
+        Most rounds are skipped while nothing is missing. Events that arrive by repair are not forwarded, so this node's
+        neighbours probably lack them too. After a repair, rounds therefore go to the neighbours until those events are
+        old enough to be repaired (the grace period), and then once more to each neighbour.
         """
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
@@ -256,7 +257,7 @@ class Repairer:
             system: the system of the shards. If it is unknown here, all vectors are empty.
             numbers: the shard numbers.
             systems: all systems of this replica.
-            peer: the receiver. The vectors are cached for it, unless this is empty.
+            peer: the receiver. Unless the name is empty, the sent vectors are cached under it.
             mark: the hash of the vectors that the peer has cached.
         """
         head = wire.header(wire.Kind.VECTORS, self._options.shards, system)
@@ -286,7 +287,7 @@ class Repairer:
         Returns None if the base of the deltas is not cached.
 
         Raises:
-            CodecError: its changes do not fit the cached vectors.
+            CodecError: the deltas do not fit the cached vectors.
         """
         if vectors.base and vectors.base != self._received.mark(peer, system):
             return None
@@ -306,7 +307,8 @@ class Repairer:
     def on_vectors(self, peer: str, vectors: Sequence[tuple[Shard, CausalContext]], *, is_back: bool) -> None:
         """Starts repair sessions for the events that a peer lacks, and sends the first chunks.
 
-        Does not start a session if too many peers are being repaired, or if the shard already has one for this peer.
+        Does not start a session if too many peers are being repaired, or if the shard already has one for this peer. In
+        a normal round, also records the events that only the peer has, for `request_missing`.
 
         Args:
             peer: the sender of the vectors.

@@ -25,7 +25,7 @@ class Stream:
     Attributes:
         sessions: the sessions that have chunks left, by shard, oldest first.
         draft: the chunk that is being encoded. The next chunk starts only after it is sent.
-        progress_ns: when the peer last acknowledged a chunk, or the latest session began.
+        progress_ns: when the peer last acknowledged a chunk, a thread last finished encoding one, or a session began.
     """
 
     __slots__ = ("_in_flight", "_sent", "_unasked", "draft", "progress_ns", "sessions")

@@ -120,9 +120,10 @@ class Bootstrap:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + (_SECOND_NS << record.step))
 
     def record_doubled_age(self) -> None:
-        """Records that this node's time as the sole voter has doubled. Does nothing if the disk has failed.
+        """Records that this node's time as the sole voter has doubled.
 
-        If two single-node meshes meet, the younger mesh dissolves and joins the older.
+        Does nothing if the disk has failed, if this node is no longer the sole voter, or if the age is at its limit.
+        The age matters if two single-node meshes meet, because the younger mesh dissolves and joins the older.
         """
         record = self._read_record()
         if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
@@ -198,7 +199,10 @@ class Bootstrap:
                         yield EntryKey(name, data.decode(), REGISTER_TYPE), entry
 
     def _strip_ballot(self, key: EntryKey, entry: Entry) -> bool:
-        """Rewrites a register's value without its ballot. Returns True if it had a ballot and is still live."""
+        """Rewrites a register's value without its ballot, or clears the value if it was deleted or has expired.
+
+        Returns True if the value had a ballot and is still live.
+        """
         entry.detach()  # a running turn must not build on the old value
         match current(entry.store):
             case [str(url), bytes(data), Mapping() as tags] if STAMPS_TAG in tags:

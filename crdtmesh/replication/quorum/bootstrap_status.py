@@ -30,8 +30,8 @@ _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# Limit on `BootstrapStatus.first_voter`. The status is sent as a capability string in a link's hello, which may have 32
-# bytes including the prefix, the step and a separator.
+# Limit on `BootstrapStatus.first_voter`. The status is sent in the link handshake as a capability string. That string
+# is limited to 32 bytes, of which the prefix, the step and a separator take up to 8.
 _FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8
@@ -43,7 +43,8 @@ class BootstrapStatus(NamedTuple):
     Attributes:
         step: the age of a single-node mesh, which has run for about 2**step seconds. Running time is used because a
             machine without a real-time clock can measure it too. Negative if the node belongs to no mesh.
-        first_voter: for a single-node mesh, the node's name, a dot, and a tag of its disk; otherwise empty.
+        first_voter: for a single-node mesh, the first bytes of its voter's name, a dot, and a tag of that voter's disk;
+            otherwise empty.
     """
 
     step: int = SEVERAL

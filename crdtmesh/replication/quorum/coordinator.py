@@ -63,7 +63,7 @@ WIDEN_NS_MAX: Final = 2_000_000_000
 LIST_PROPAGATION_NS: Final = 100_000_000
 
 # Bits of the random number at which request numbers start in each process, so that late responses to requests from
-# before a restart are ignored. The upper half of the range stays free for counting up.
+# before a restart are ignored. Only the low bits enter a request number.
 _RANDOM_BITS: Final = 58
 
 
@@ -144,7 +144,10 @@ class Coordinator:
     def prepare(
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
     ) -> None:
-        """Asks a majority to promise a ballot, and joins their states of the entry; see `Replica.prepare`."""
+        """Asks a majority to promise a ballot, and joins their states of the entry; see `Replica.prepare`.
+
+        If `ballot` is None, a ballot is taken only if this node or a voter has already promised one for the entry.
+        """
         if ballot is not None or self._ballots.has_promised(key):
             ballot = self._ballots.first(key, ballot or NO_BALLOT, above)
         ballot = ballot or NO_BALLOT
@@ -370,7 +373,7 @@ class Coordinator:
             self._kernel.wait(OwnCopy(batch.number))
 
     def _ask(self, batch: Batch) -> None:
-        """Asks as many more voters to confirm a batch of writes as its level needs, or all once it is overdue."""
+        """Asks as many more voters to confirm a batch of writes as its level needs, or all voters after `widen_ns`."""
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:

@@ -133,7 +133,10 @@ class Polls:
         return False
 
     def tick(self, wall_ms: int) -> None:
-        """Polls the voters for each shard with expired entries to remove. Complexity: O(1) while no poll is due."""
+        """Starts the polls that are due, and releases the entries that have waited `expiry_wait_ms_max` for a poll.
+
+        Complexity: O(1) while no poll is due.
+        """
         if wall_ms < self.due_ms:
             return
         self.due_ms = NEVER_DUE_MS
@@ -145,7 +148,7 @@ class Polls:
             self._want_tick(held)
 
     def on_result(self, poll: Poll, error: str | None) -> None:
-        """Handles the end of a read from all voters. If all responded, the expired entries may be removed.
+        """Handles the end of a read from all voters. If all responded, releases the entries expired by every clock.
 
         `error` is None if the poll got as many responses as there were voters at its start.
         """

@@ -40,7 +40,7 @@ class ExpiryRemoval:
         self.count = 0
 
     def tick(self, wall_ms: int) -> None:
-        """Hides expired entries from readers, and removes those whose removal is due."""
+        """Hides expired entries from readers, and removes the entries and operation ids whose removal is due."""
         expiry = self._expiry
         self._polls.tick(wall_ms)
         for _ in range(_PER_TICK_MAX):

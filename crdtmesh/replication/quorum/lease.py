@@ -123,7 +123,7 @@ class Lease:
     # --- commands
 
     def hold(self, *, is_held: bool, now_ns: int) -> None:
-        """Keeps renewing the lease while `is_held`."""
+        """Renews the lease for the next `WANTED_NS`, and beyond that while `is_held`."""
         self.want(now_ns)
         self._is_held = is_held
 
@@ -138,7 +138,10 @@ class Lease:
         self._wanted_until_ns = now_ns + WANTED_NS
 
     def begin_catch_up(self) -> int:
-        """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`."""
+        """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`.
+
+        The fetch runs only while the lease is being renewed (`want`, `hold`).
+        """
         self._round += 1
         self._kernel.due.add(FlushStep.LEASE)
         self._kernel.timers.arm_by((Timer.LEASE, None), self._kernel.now_ns)
@@ -160,7 +163,7 @@ class Lease:
         self.state, self.until_ns = LeaseState.WAITING, 0
 
     def on_answer(self, peer: str, answer: quorum_wire.Refused) -> None:
-        """Records a voter's answer to a lease renewal, and its wall clock; answers to other requests are ignored."""
+        """Records a voter's answer to a lease renewal, and its wall clock. Ignores late or unrelated answers."""
         asked_ns, now_ns = self._requests.get(answer.number), self._kernel.now_ns
         if asked_ns is None or asked_ns + FRESH_NS <= now_ns:
             return
@@ -218,7 +221,7 @@ class Lease:
         return self._is_held or now_ns < self._wanted_until_ns
 
     def _own_vote(self) -> int:
-        """1 if this node counts toward quorum. A node that knows neither voters nor peers is a mesh by itself."""
+        """Returns 1 if this node counts toward quorum, is the only voter, or knows neither voters nor peers; else 0."""
         if self.voters:
             return int(self._recovery.counts(MESH_SYSTEM) or self.voters == {self._kernel.node})
         return int(not self._kernel.outbox)

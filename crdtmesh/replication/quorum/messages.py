@@ -20,9 +20,9 @@
              ◄── REFUSED  number, ballot                if so; the requester then follows a CONFIRM with an ACCEPT
 
 The requester chooses the request numbers. They start at a random value in each process, so that a response to a request
-from before a restart is ignored. A number also contains the configuration id, a hash of the requester's voter list
-(`quorum.voter_registrations`), and a voter with a different list defers its response. Nodes of commit a01a7e5 neither
-set nor read the configuration id.
+from before a restart is ignored. Except in some TELLs, a number also contains the configuration id, a hash of the
+requester's voter list (`quorum.voter_registrations`). A voter with a different list defers its response. Nodes of
+commit a01a7e5 neither set nor read the configuration id.
 
 If a TELL has a configuration id, a voter also sends its promises (INHERIT), and TOLD says whether it counts toward
 quorum. A new node that has never counted toward quorum sends only TOLD.
@@ -160,7 +160,7 @@ class VoterStatus(enum.IntEnum):
     """Whether a voter counted toward quorum when it responded to a catch-up request (TELL)."""
 
     COUNTED = 0
-    """The voter counts toward quorum."""
+    """The voter counts toward quorum. Also sent, without that meaning, if the request names no voter list."""
     UNCOUNTED = 1
     """The voter is still catching up."""
     WHOLE = 2

@@ -149,7 +149,7 @@ class Quorum:
         return [behind_ms for peer, behind_ms in self.coordinator.behind_ms.items() if peer in self.voters.of(system)]
 
     def voter_list(self) -> VoterList:
-        """Returns a snapshot of the mesh's voter list."""
+        """Processes any change of the mesh's voter list (`follow`), and returns a snapshot of the list."""
         self.follow()
         voters = self.voters.of(MESH_SYSTEM)
         majority = needed_of(MAJORITY, voters, self._kernel)
@@ -254,7 +254,7 @@ class Quorum:
     # --- driving the core
 
     def renew_lease(self) -> None:
-        """Rechecks, under the current voter list, whether this node may start durable calls and jobs."""
+        """Sends the lease renewals that are due, and rechecks whether this node may start durable calls and jobs."""
         self.follow()
         self.lease.evaluate()
 

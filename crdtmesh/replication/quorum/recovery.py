@@ -69,9 +69,9 @@ class Recovery:
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
-        handoff_id: hash of the voter list under which this node fetched the state of a majority in order to remove a
-            voter; 0 if none. It then answers catch-up requests under that list as a caught-up voter, even if it is not
-            on the list.
+        handoff_id: the hash of the voter list, set once this node has fetched the state of a majority in order to
+            remove a voter; otherwise 0. If this node is not on that list, the hash lets it answer the voters' catch-up
+            requests as if it were a caught-up voter.
     """
 
     def __init__(
@@ -133,7 +133,11 @@ class Recovery:
 
     @property
     def is_reconciled(self) -> bool:
-        """Whether this node has caught up far enough to count toward quorum."""
+        """Whether this node has caught up far enough to count toward quorum.
+
+        A node that is not on the voter list needs only the events of one peer, or none if it is alone. Reading this
+        property also calls `follow`, and stores on disk that a catch-up has finished.
+        """
         self.follow()
         if not self._is_reconciled and self._has_enough():
             self._settle()
@@ -333,7 +337,7 @@ class Recovery:
             )
 
     def peer_up(self, peer: str) -> None:
-        """Asks a newly linked peer which events it has.
+        """Asks a newly linked peer which events it has, if this node still needs them to catch up.
 
         If the peer is not yet listed as a voter or non-voter, its name is stored on disk, because it may turn out to be
         a voter.
@@ -383,7 +387,8 @@ class Recovery:
     def flush(self) -> None:
         """Advances the catch-up, and answers the deferred catch-up requests of peers.
 
-        If a lost disk is still registered under this node's name, also replaces that registration on the voter list.
+        If a lost disk is still registered under this node's name, replaces that registration once this node has all
+        events of one peer.
         """
         self.follow()
         if self.unlisted:
@@ -410,8 +415,8 @@ class Recovery:
     def _meet(self) -> None:
         """Records that this node has all events of one other node (step 1 in the module docstring).
 
-        This does not count yet if no voter list is known and a single node may form a mesh. Both nodes are then
-        starting for the first time, and they wait for a voter list.
+        Does nothing during step 3. Also does nothing if no voter list is known and a single node may form a mesh,
+        because both nodes are then starting for the first time and wait for a voter list.
         """
         if (
             not self._has_met
@@ -440,8 +445,9 @@ class Recovery:
     def on_tell(self, peer: str, number: int) -> None:
         """Handles a peer's catch-up request (TELL) by listing the events applied here in each shard.
 
-        If the request names a voter list, this node also sends its promises, and defers the response until it has the
-        same list.
+        If the request names a voter list, this node also sends its promises. The response is then deferred until this
+        node has the same list, and either has caught up or is registered on that list. A first-time voter that has not
+        caught up sends only TOLD.
         """
         self._waiting.pop(peer, None)
         configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED

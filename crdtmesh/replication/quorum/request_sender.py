@@ -26,7 +26,8 @@ class RequestSender:
         """
         batch.asked[peer] = None
         # An urgent request makes the voter report missing events, which are then sent to it directly. If pushes are
-        # forwarded along a tree, every request is urgent, because waiting for the forwarded push would be slow.
+        # forwarded between neighbours, with or without a tree, every request is urgent, because waiting for the
+        # forwarded push would be slow.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)

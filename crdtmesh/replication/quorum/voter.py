@@ -2,7 +2,8 @@
 
 A response waits until pending writes are committed, so it means that the state is applied *and on disk*. A request is
 queued if its events have not arrived, if this node does not count toward quorum yet, or if the requester has a
-different voter list. Queued requests are checked again when more events are applied or the voter list changes.
+different voter list. The removal of a voter also waits until this node has all events of the requester. Queued requests
+are checked again when more events are applied or the voter list changes.
 
 Nodes of commit a01a7e5 send no hash of their voter list. They get a response only while they are on this node's voter
 list. Without that rule a write could be lost:

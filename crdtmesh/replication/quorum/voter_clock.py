@@ -41,7 +41,7 @@ class VoterClock:
         self._until_ns = now_ns + READING_NS
 
     def follow(self, voters: Collection[str], *, is_voter: bool, now_ns: int) -> None:
-        """Drops expired readings and those of former voters."""
+        """Drops expired readings and the readings of former voters. The median then uses all remaining readings."""
         self._is_voter = is_voter
         self._readings = {
             voter: reading
@@ -51,9 +51,9 @@ class VoterClock:
         self._offsets = [offset for offset, _ in self._readings.values()]
 
     def median_ms(self, now_ns: int, wall_ms: int) -> int:
-        """Returns the median in Unix milliseconds.
+        """Returns the median in Unix milliseconds, and remembers it to choose between two middle values next time.
 
-        Returns `wall_ms` if it is close to the median, or if there are no readings.
+        Returns `wall_ms` if it is close to the median, or if there are no recent readings.
         """
         if not self._offsets or self._until_ns <= now_ns:
             self._previous = None

@@ -159,7 +159,7 @@ class VoterHandoff:
             self._end(LevelTimeout(self._own.ticket, 0, self._needed(), is_preempted=True))
 
     def flush(self) -> bool:
-        """Checks which peers' events have all arrived. Returns True if a voter's removal can now be confirmed.
+        """Completes the catch-ups whose events have arrived. Returns True if a peer's request can now be confirmed.
 
         Complexity: O(open requests).
         """

@@ -59,7 +59,7 @@ class VoterList(NamedTuple):
 
 
 class VoterRegistrations:
-    """This node's view of the mesh's voter list, as of the last `refresh`.
+    """This node's view of the mesh's voter list. The attributes are as of the last `refresh`.
 
     Attributes:
         configuration_id: a hash of the list; 0 for an empty list.

@@ -84,7 +84,8 @@ class Auditor:
     def on_audit(self, peer: str, shard: Shard, audit: messages.Audit) -> None:
         """Queues a peer's request to compare a shard's entries (AUDIT), for `found` to process.
 
-        The message either carries the peer's hashes, or reports that this node's hashes did not match.
+        The message either carries the peer's hashes, or reports that this node's hashes did not match. A message with
+        hashes is dropped if the two replicas have applied different events.
         """
         if not audit.sums or audit.applied == self._digest(shard):
             self._asked.append((peer, shard, audit))
@@ -115,7 +116,10 @@ class Auditor:
         return body_of(ReplicaTable(), messages.AUDIT.write, messages.Audit(shard.number, self._digest(shard), sums))
 
     def found(self) -> list[Difference]:
-        """Compares the hashes that peers have sent with the local hashes, and returns the shards that differ."""
+        """Processes the queued AUDITs. Returns the shards whose hashes differ, or that a peer reported as different.
+
+        Stops early if a shard is still being hashed. Call it again then.
+        """
         found: list[Difference] = []
         while self._asked:
             peer, shard, audit = self._asked[0]

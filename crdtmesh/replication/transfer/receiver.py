@@ -204,7 +204,7 @@ class Stagings:
     """The incoming shard transfers of this replica.
 
     Attributes:
-        count: number of completed transfers since the start.
+        count: number of transfers since the start whose chunks all arrived.
         entries: number of entries received in chunks since the start.
     """
 
@@ -228,7 +228,10 @@ class Stagings:
         return staging is not None and staging.peer is not None
 
     def forget(self, peer: str) -> None:
-        """Interrupts the transfers from a peer whose link is down. Their chunks are kept for STAGED_KEPT_NS."""
+        """Interrupts the transfers from a peer whose link is down.
+
+        A transfer's chunks are kept until STAGED_KEPT_NS after its last progress.
+        """
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.peer = None

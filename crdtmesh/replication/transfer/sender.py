@@ -159,7 +159,10 @@ class OutgoingTransfer(RepairSession):
         return self.staging
 
     def staged(self, body: bytes | None) -> bytes:
-        """Returns the message body of the chunk that `stage` selected. Encodes it now if `body` is None."""
+        """Returns the message body of the chunk that `stage` selected. Encodes it now if `body` is None.
+
+        Sets `is_failed` if the body exceeds the message limit.
+        """
         chunk, self.staging = self.staging, None
         assert chunk is not None
         if body is None:
@@ -310,7 +313,8 @@ class OutgoingTransfers:
     def give_up(self, shard: Shard) -> None:
         """Aborts the outgoing transfers of a shard, because an incoming transfer has changed the shard.
 
-        Later anti-entropy rounds restart them.
+        Later anti-entropy rounds restart them. A transfer continues if it is not offered yet, or if its last chunk is
+        already selected.
         """
         for peer, queue in list(self._queues.items()):
             kept = [

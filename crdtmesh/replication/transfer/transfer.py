@@ -64,7 +64,7 @@ class Transfer:
         kernel.maintenance.arm(MaintenanceTask.AUDIT, self.auditor.next_ns)
 
     def peer_down(self, peer: str) -> None:
-        """Stops the transfers and audits with a peer whose link is down."""
+        """Stops the transfers to and from a peer whose link is down, and forgets the audit mismatches with it."""
         self.outgoing.forget(peer)
         self.stagings.forget(peer)
         self.auditor.forget(peer)

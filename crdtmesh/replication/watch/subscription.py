@@ -1,9 +1,10 @@
 """One subscription: its filter, what its reader has seen, and the changes that it has yet to deliver.
 
 A subscription is in one of three states: free, waiting for a batch to reach the disk (`committing`), or waiting for the
-reader to take a batch (`queue`). Only a free subscription builds the next batch. A slow reader therefore costs one
-batch plus the keys that changed in the meantime, however often they changed. Recently delivered batches are retained,
-so that a reconnecting reader can name the last batch that it received and get the later batches again.
+reader to take a batch (`queue`). Only a free subscription with a connected reader builds the next batch. A slow reader
+therefore costs one batch plus the keys that changed in the meantime, however often they changed. Recently delivered
+batches are retained, so that a reconnecting reader can name the last batch that it received and get the later batches
+again.
 """
 
 import enum
@@ -83,7 +84,8 @@ class WatchEvent(NamedTuple):
     Attributes:
         new: the current value, for PRESENT and for CHANGED without a `difference`. For a Yjs document, the new content
             as a Yjs update.
-        old: the previous value, for DELETED and for CHANGED without a `difference`. None if the entry is new.
+        old: the previous value, for DELETED and for CHANGED without a `difference`. None if the entry is new, or if the
+            watch has `Selection.is_latest`.
         had: whether the reader had seen a previous value.
         difference: the change of a set, map or Yjs document. For a large entry it is a `Comparison` until `resolved`
             computes it.
@@ -147,7 +149,7 @@ class WatchBatch(NamedTuple):
 
     @property
     def is_empty(self) -> bool:
-        """Whether the batch is empty, so that it need not be sent to the reader."""
+        """Whether the batch has no events and neither begins nor ends a snapshot, so that it need not be sent."""
         return not (self.events or self.begins or self.completes)
 
     def resolved(self) -> "WatchBatch":
@@ -159,7 +161,7 @@ WatchEnd = Literal["limit_reached", "storage_failed"]
 
 
 class Watch:
-    """One client's (the reader's) subscription to the changes of entries. Only `watches.Watches` may change it.
+    """One client's (the reader's) subscription to the changes of entries. Only `Watches` changes it, except `own`.
 
     Attributes:
         number: identifies the watch within this process.
@@ -251,7 +253,8 @@ class Watch:
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
         """Marks an entry as changed or expired, so that the next batch reports it.
 
-        An expired entry is marked twice: when it expires, and seconds later when it is removed.
+        An expired entry is marked twice: when it expires, and seconds later when it is removed. Does nothing if the
+        snapshot has yet to read the entry.
         """
         if key in self.snapshot:
             return

@@ -52,7 +52,8 @@ class WatchOptions:
     Attributes:
         watches_max: number of watches, including disconnected watches that may resume. Each change is compared with
             every prefix watch of its system.
-        keys_max: number of entries that one watch tracks, at about 200 bytes each plus their values.
+        keys_max: number of entries that a new watch may select, at about 200 bytes each plus their values. A running
+            watch ends if `Watch.keys` exceeds twice this number.
         held_bytes_max: memory of the values and batches of all watches, counted as if none were shared.
         parked_ns_max: how long a reader may be disconnected and still resume.
     """
@@ -139,7 +140,7 @@ class Watches:
             is_early: for a single key, deliver changes from peers before they are on the local disk.
 
         Raises:
-            WatchRefused: nothing was changed.
+            WatchRefused: the interval or token is invalid, or a limit is reached even without the disconnected watches.
         """
         if not 0 <= interval_ns <= INTERVAL_MS_MAX * 1_000_000:
             raise WatchRefused(f"interval_ms: 0 to {INTERVAL_MS_MAX} expected", is_limit=False)
@@ -211,7 +212,8 @@ class Watches:
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
         """Builds the batches of changes that are due, and returns the tickets of those that must wait for the disk.
 
-        The caller passes each ticket to `committed` once all changes so far are on disk.
+        The caller passes each ticket to `committed` once all changes so far are on disk. Also drops the watches whose
+        readers have been disconnected for `parked_ns_max`.
         """
         if not (self._active or self._parked):
             return []
@@ -324,7 +326,10 @@ class Watches:
             self._active[watch.number] = watch
 
     def _take(self, watch: Watch, count: int, now_ns: int) -> int:
-        """Builds a watch's next batch. Returns the number of entries read, at least 1."""
+        """Builds a watch's next batch, or ends the watch at the memory limit.
+
+        Returns the number of entries read, at least 1.
+        """
         events: list[WatchEvent] = []
         size_bytes = reads = 0
         pending = watch.dirty if watch.is_complete else watch.snapshot
@@ -347,7 +352,7 @@ class Watches:
         return max(reads, 1)
 
     def _event(self, watch: Watch, key: EntryKey, *, is_lagged: bool) -> WatchEvent | None:
-        """Returns the event for an entry, or None if the reader has already seen its current state."""
+        """Records an entry's current state as seen by the reader. Returns the event, or None if nothing has changed."""
         is_latest = watch.selection.is_latest
         if is_latest and key.type_name != Y_DOCUMENT.name:
             view = self._source.peek(key)
@@ -381,7 +386,7 @@ class Watches:
         return event if is_large else resolved(event)
 
     def _latest(self, watch: Watch, key: EntryKey, view: EntryView, *, is_lagged: bool) -> WatchEvent | None:
-        """Returns the watch event for a small existing entry if the reader wants no differences; None if unchanged."""
+        """Records a small entry's version as seen, and returns an event with only its value; None if unchanged."""
         old, version = watch.shown.get(key), view.version
         if old is not None and old.version == version:
             return None
