@@ -6,7 +6,7 @@ Programs that define actors use `actors` and `live`, and `host` runs them; start
 call actors or use state directly use `client`, `state` and `handles`, which build on `transport`; start with
 `client.methods`.
 
-Importing this package is cheap: each name's module is imported on first use, and only `Client` and `Host` load gRPC.
+Importing this package is cheap: each name's module is imported on first use, and declaring actors does not load gRPC.
 """
 
 from importlib import import_module

@@ -152,7 +152,10 @@ class StorageFailed(CallError):
 
 
 class InvalidOperation(CallError):
-    """The operation doesn't exist for the type, or its arguments don't fit."""
+    """The operation doesn't exist for the type, or its arguments don't fit.
+
+    The methods of `ctx.state` raise a different class, `crdtmesh.crdts.errors.InvalidOperation`.
+    """
 
     code = "invalid_operation"
 
@@ -204,7 +207,10 @@ class Refused(HandlerError):
 
 
 class InsufficientRights(Refused, InvalidOperation):
-    """A bounded counter can't be lowered by this amount, because this node's share of the count is too small."""
+    """A bounded counter can't be lowered by this amount, because this node's share of the count is too small.
+
+    The methods of `ctx.state` raise a different class, `crdtmesh.crdts.errors.InsufficientRights`.
+    """
 
     code = "invalid_operation"
 
@@ -250,7 +256,7 @@ class NotConnected(CallError, ConnectionError):
 
 
 class NotTrusted(NotConnected):
-    """The TLS handshake failed: a certificate file is unusable, or client and node do not trust each other."""
+    """TLS cannot be set up: credentials are missing or unusable, or client and node do not trust each other."""
 
 
 class ConnectionLost(CallError, ConnectionError):

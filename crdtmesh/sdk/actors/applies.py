@@ -162,6 +162,7 @@ def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]
 
     Raises:
         ValueError: an event has no `@applies` method, or no longer fits its class.
+        UpcastFailed: an upcaster raised.
     """
     for event in events:
         name, applier = event.name, appliers.get(event.name)

@@ -3,7 +3,7 @@
 A JSON object is used as keyword arguments. Any other value is the argument of an action with one parameter. Without a
 payload, the defaults apply. There are two exceptions:
 
-- If the only parameter accepts objects (`dict`, `Any`), it always receives the whole payload, so that the
+- If the only parameter accepts objects (`dict`, `Any`, a dataclass), it always receives the whole payload, so that the
   interpretation does not depend on the caller's data.
 - If all parameters after the first have defaults, a payload that is not keyword arguments is the first argument.
 
@@ -75,8 +75,8 @@ class Signature:
         """Reads the parameters of a method `(self, ctx, ...)`.
 
         Raises:
-            DefinitionError: it has no context parameter, takes `*args` or `**kwargs`, or an annotation is not
-                supported.
+            DefinitionError: it has no context parameter, takes `*args` or `**kwargs`, has a stream of requests beside
+                other parameters, or has an unsupported annotation.
         """
         declared = list(signature_of(function).parameters.values())
         positional = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)

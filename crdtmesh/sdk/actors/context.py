@@ -202,7 +202,7 @@ class Context(Generic[StateT]):
         """Appends an event to the actor's history, and changes the state through the matching `@applies` method.
 
         Args:
-            event: a dataclass or a protobuf message.
+            event: a dataclass, TypedDict, Pydantic model or protobuf message.
 
         Raises:
             TypeError: the actor has no history, or no `@applies` method takes the event.
@@ -240,7 +240,7 @@ class Context(Generic[StateT]):
 
         Raises:
             PayloadError: the payload can't be serialized.
-            ValueError: the time is invalid, a name is empty, or the turn has 1,024 effects already.
+            ValueError: the time or `call_id` is invalid, a name is empty, or the turn has 1,024 effects already.
         """
         if keep and at is None and delay is None:
             delay = 0
@@ -284,7 +284,7 @@ class Context(Generic[StateT]):
 
         Raises:
             PayloadError: the payload can't be serialized.
-            ValueError: as for `effect`, or a duration is invalid.
+            ValueError: as for `effect`, or a duration or the priority is invalid.
         """
         from crdtmesh.sdk.actors.effects import job_metadata
 
@@ -321,7 +321,8 @@ class Context(Generic[StateT]):
 
         Raises:
             PayloadError: the payload can't be serialized.
-            ValueError: the topic is empty, or this turn has a broadcast already.
+            ValueError: the topic is empty, this turn has a broadcast already, `answers` is given without `keep`, or
+                `message_id` without `answers`.
         """
         self._asked().broadcast(topic, payload, action=action, keep=keep, answers=answers, message_id=message_id)
 

@@ -66,9 +66,9 @@ def action(
 ) -> Any:
     """Marks a synchronous or `async` method `(self, ctx, ...)` as an action.
 
-    A synchronous action runs on the host's event loop, so it must not block. The result goes to the caller. An action
-    that yields produces a response stream for a method of a user's gRPC service, and each step between two `yield`s is
-    a turn.
+    A synchronous action runs on the host's event loop and must not block, except as a job, which gets its own thread.
+    The result goes to the caller. An action that yields produces a response stream for a method of a user's gRPC
+    service, and each step between two `yield`s is a turn.
 
     Args:
         function: the method.
@@ -77,7 +77,7 @@ def action(
         retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
 
     Raises:
-        DefinitionError: the limit is invalid.
+        DefinitionError: `limit` or `retry` is invalid.
     """
     if limit is not None and (not hasattr(limit, "__index__") or not 1 <= limit <= LIMIT_MAX):
         raise DefinitionError(f"action: expected limit=1 to {LIMIT_MAX}, got {limit!r:.64}")
@@ -115,8 +115,8 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
         zone: the time zone of `cron`.
 
     Raises:
-        DefinitionError: the period is too short or too long, the expression is invalid or never fires, or the zone is
-            unknown.
+        DefinitionError: the period is too short or too long, the expression is invalid or never fires, the zone is
+            unknown, or both `every` and `cron` are given.
     """
     if cron is not None:
         return _scheduled(every, cron, zone)
@@ -151,8 +151,8 @@ def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
 def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
     """Subscribes a method to topics: each message runs it as an action. See `Context.broadcast`.
 
-    If an actor has several hosts, one of them gets each message. Durable messages wait while there is no host, and are
-    redelivered up to eight times until the action succeeds. A stateful actor deduplicates them.
+    If an actor has several hosts, one of them gets each message. Durable messages wait while there is no host. If the
+    action fails, they are redelivered, by default up to eight times (see `Retry`). A stateful actor deduplicates them.
 
     Args:
         topics: topics in the actor's system.
@@ -191,7 +191,7 @@ def follows(*sources: str, from_start: bool = False, was: str | Iterable[str] = 
             take the same events are renamed at once.
 
     Raises:
-        DefinitionError: no source is given, or a source is empty.
+        DefinitionError: no source is given, a source is empty, or `was` is neither a name nor a list of names.
     """
     if not sources or not all(isinstance(source, str) and source for source in sources):
         raise DefinitionError(f"follows: expected names of actors, such as @follows('cart'), got {sources!r:.64}")

@@ -40,7 +40,7 @@ _LISTS: Final = (list, set, frozenset, tuple)
 
 
 def action_schemas(system: System) -> list[actors_pb2.ActionSchema]:
-    """Returns the schemas of a system's actions, up to the size limit."""
+    """Returns the schemas of a system's actions, up to the size limit. Skips actions whose schema cannot be built."""
     found: list[actors_pb2.ActionSchema] = []
     size_bytes = 0
     for spec in system.actors.values():

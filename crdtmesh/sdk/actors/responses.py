@@ -58,7 +58,7 @@ class Response:
         fields[name] = value
 
     def write(self, item: pb.StreamItem, *, is_last: bool) -> None:
-        """Copies the unsent headers into a response message, and also the trailers if it is the call's last message."""
+        """Moves the unsent headers into a response message, and adds the trailers if it is the call's last message."""
         if self.headers:
             item.headers.update(self.headers)
             self.headers = {}

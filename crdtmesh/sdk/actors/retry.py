@@ -29,8 +29,8 @@ class Retry:
         on: the exception classes to retry; any other exception makes a dead letter at once.
 
     Raises:
-        DefinitionError: `attempts` is less than 1, a pause is negative or above 30 days, `max_backoff` is less than
-            `backoff`, or `on` contains something that is not an exception class.
+        DefinitionError: `attempts` is not from 1 to 1,000,000, a pause is negative or above 30 days, `max_backoff` is
+            less than `backoff`, or `on` contains something that is not an exception class.
     """
 
     __slots__ = ("on", "policy")

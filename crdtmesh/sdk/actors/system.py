@@ -142,7 +142,7 @@ class System:
         """Creates an empty system.
 
         Args:
-            name: the actor system's name in the mesh; 1 to 255 characters.
+            name: the actor system's name in the mesh; 1 to 255 characters, without a slash.
 
         Raises:
             DefinitionError: the name is invalid.
@@ -174,14 +174,14 @@ class System:
         Args:
             names: the actors' names; 1 to 255 characters each, without a slash.
             state: a CRDT class (`ORSet`) or its name ("ORSet"), to run the actor on all of its nodes at once. A
-                dataclass, a protobuf message class, `dict` or `dict[str, X]` gives single-writer (opaque) state, so the
-                actor runs on one node at a time. None for a stateless actor.
+                dataclass, TypedDict, Pydantic model, protobuf message class, `dict` or `dict[str, X]` gives
+                single-writer (opaque) state, so the actor runs on one node at a time. None for a stateless actor.
             initial: the initial opaque state; by default the state class is called without arguments.
             tags: the initial tags of an opaque state; see `Context.tags`.
             write: the consistency level of a turn's changes: "local", "to(n)", "majority" or "all". The default is
                 "majority" for opaque state and "local" otherwise.
-            placement: "available" lets another node serve an opaque state while its own node is unreachable. Both may
-                then write: the later write wins, and the other is saved as a losing sibling.
+            placement: "available" lets another node serve an opaque state while its owner is unreachable. Both nodes
+                may then write: the later write wins, and the other is saved as a losing sibling.
             channels: topics whose messages run the action `receive`; see `listens`.
             idle_timeout: seconds without calls after which the actor is passivated; None for the node's default.
             unnamed: declares a template (Spawn's UNNAMED actor). Each instance has its own name and state, and is
@@ -337,7 +337,7 @@ def _state_class(state: Any) -> type[LiveState] | OpaqueType | None:
 def _projection_state(actor_class: type, options: _Options) -> tuple[OpaqueType, tuple[str, bytes]]:
     """Returns the state type and the initial state of an actor that uses `@follows`.
 
-    A stateless actor gets an empty dict, because its position in each followed history is stored with its state.
+    A stateless actor gets an empty dict, because its offset in each followed history is stored with its state.
     """
     if options.state is None:
         return (kind := OpaqueType(dict)), kind.initial()

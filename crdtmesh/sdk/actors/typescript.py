@@ -18,7 +18,7 @@ def declarations(system: System) -> str:
     """Returns a TypeScript module with an interface for the system: its actors by name, with a method per action.
 
     A method takes the call's payload: the value itself if the action has one parameter, or an object if it has several.
-    An instance of a template is named `TEMPLATE/NAME`.
+    An instance of a template is named `TEMPLATE/NAME`. Actions with a timer or a cron schedule are left out.
     """
     words = "".join(word[:1].upper() + word[1:] for word in re.findall(r"[A-Za-z0-9]+", system.name))
     name = words if words[:1].isalpha() else f"System{words}"

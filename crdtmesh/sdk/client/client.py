@@ -56,8 +56,8 @@ class Client(ClientMethods[Awaited]):
         If you pass the actor's class instead of the system, as in `client.actor(ShoppingList, "list-monday")`, type
         checkers know the actions, and results have their declared classes.
 
-        Keyword arguments are sent as one JSON object. An action whose only parameter accepts objects (`dict`, `Any` or
-        unannotated) receives that whole object, so pass its argument by position.
+        Keyword arguments are sent as one JSON object. An action whose only parameter accepts objects (`dict`, a
+        dataclass, `Any` or unannotated) receives that whole object, so pass its argument by position.
 
         Args:
             system: name of the actor system, or the class that declares the actor.

@@ -93,7 +93,8 @@ class Member:
         is_linked: whether a peer link to it is up; true for the queried node.
         start_id: hex; fresh each time its process starts.
         state_ms: for how long it has been in this state, as the queried node saw it; 0 from older nodes.
-        heard_at_ms: when that node last heard from it, in milliseconds since 1970; 0 for never, and from older nodes.
+        heard_at_ms: when the queried node last heard from the member, in milliseconds since 1970; 0 for never, and from
+            older nodes.
     """
 
     name: str
@@ -308,7 +309,7 @@ class EntryWriter:
 
     Attributes:
         replica_id: in hex.
-        node: the name of that node; empty unless it is the queried node.
+        node: the name of the writer's node; empty unless it is the queried node.
         live: the replica's dots in the entry's store, as closed intervals. Each list has at most 100 intervals.
         live_count: the number of these dots.
         last: the last dot that is known to have touched the entry, including removals; 0 if there is none.
@@ -359,7 +360,10 @@ class Explanation:
 
 
 async def explanation_of(unary: Unary, key: tuple[str, str, str], peer: str, timeout: float | None) -> Explanation:
-    """Asks the node, and a peer if one is named, to explain an entry. `key` is its system, key and type."""
+    """Returns an entry's CRDT metadata on the node, and also on `peer` if a peer is named.
+
+    `key` is (system, entry key, type name).
+    """
     system, name, type_name = key
     request = message_of(
         cluster_pb2.ExplainRequest,

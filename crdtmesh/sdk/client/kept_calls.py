@@ -35,7 +35,8 @@ class KeptCall:
         times: a cron expression with its zone, or the period of a timer; empty if the call does not repeat.
         reason: the error of its last attempt, if any.
         by: who requested it: an actor, or a client's role and name; empty if unknown.
-        argument: the argument as JSON; None if there is none or the client is not an operator.
+        argument: the argument as JSON; None if there is none or the client is not an operator. If it is too large or
+            unreadable, a dict with the key "error".
         fraction, text: the progress of a running job, from 0 to 1, and its current step.
     """
 
@@ -74,7 +75,7 @@ class KeptCallMethods(OfBoth[Mode]):
 
     @method
     async def kept_calls(self: Any, *, limit: int = 0, timeout: float | None = None) -> list[KeptCall]:
-        """Lists the cluster's durable calls, schedules and timers, and the dead letters of the last week.
+        """Lists the cluster's durable calls, jobs, schedules and timers, and the dead letters of the last week.
 
         Args:
             limit: the maximum number of rows; 0 for 1,000.

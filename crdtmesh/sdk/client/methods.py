@@ -167,7 +167,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             The result or the error for each node, by name.
 
         Raises:
-            UnknownActor: no node has a host of it; nothing was called.
+            CallError: the hosts could not be listed, or `UnknownActor` if the actor has none; nothing was called.
+            PayloadError, UnreadableAnswer: as for `invoke`. They are raised, and not returned for one node.
         """
         type_url, payload = payloads.encode(argument)
         deadline = deadline_in(self.timeout if timeout is None else timeout, self._stream.loop)
@@ -256,16 +257,18 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         patience: float | None = None,
         returns: Any = Any,
     ) -> AsyncGenerator[ChannelMessage, None]:
-        """Yields the messages that actors broadcast, and clients publish, on a topic after this call.
+        """Yields the messages that actors broadcast, and clients publish, on a topic.
 
             async for message in client.subscribe("shops", "sold"):
                 print(message.value, message.publisher)
 
-        Without a name, delivery is at most once: a slow reader misses messages and is told how many (`lagged`), and a
-        reader without a connection misses them too. Close the iterator (`contextlib.aclosing`) to stop reading.
+        It subscribes at the first iteration. Close the iterator (`contextlib.aclosing`) to stop reading.
 
-        With a name, durable messages wait up to 30 days for a reader, and are redelivered unless they are accepted
-        within ten minutes. All programs that read the same name share its messages.
+        Without a name, only later messages arrive, at most once. A slow reader misses messages and is told how many
+        (`lagged`). A reader without a connection misses messages too.
+
+        With a name, the subscription's stored messages arrive too. Durable messages wait up to 30 days for a reader,
+        and are redelivered unless they are accepted within ten minutes. All readers of one name share its messages.
 
             async for message in client.subscribe("shops", "orders", name="billing"):
                 await message.accept()
@@ -441,6 +444,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             async for event in client.history("shops", "ann", after=7):
                 print(event.place, event.at, event.caller, event.name, event.value)
 
+        If the actor is deleted and recreated meanwhile, the events continue at the start of its new history.
+
         Args:
             system: name of the actor system.
             actor: name of the actor.
@@ -475,7 +480,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             async for items in client.answers("shops", "shopping-list", "items"):
                 print(items)
 
-        It reconnects if the connection breaks or the node stops. Close the iterator (`contextlib.aclosing`) to end it.
+        A slow reader skips results. The iterator reconnects if the connection breaks or the node stops. Close it
+        (`contextlib.aclosing`) to end the watch.
 
         Args:
             system: name of the actor system.
@@ -596,7 +602,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         Raises:
             CallError: one of its subclasses; the call did not get into the queue, or that is unknown.
             PayloadError: the argument can't be serialized.
-            ValueError: the time is invalid; nothing was sent.
+            ValueError: the time or `call_id` is invalid; nothing was sent.
         """
         target = ActorRef(system, actor, parent)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
@@ -651,7 +657,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         Raises:
             CallError: one of its subclasses; submit it again under its id if the outcome is unknown.
             PayloadError: the argument can't be serialized.
-            ValueError: a time or duration is invalid; nothing was sent.
+            ValueError: a time, a duration or the priority is invalid; nothing was sent.
         """
         named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
         delay = 0.0 if at is None and delay is None else delay

@@ -165,7 +165,7 @@ class _Shown:
         self._is_snapshot_seen = False
 
     def complete(self, event: WatchEvent) -> WatchEvent:
-        """Returns the event with `value` and `old_value` filled in, if they are known."""
+        """Records the event, and returns it with `value` and `old_value` filled in if they are known."""
         entry = (event.system, event.key, event.type_name)
         if event.kind == "snapshot":
             self._values.clear()

@@ -49,7 +49,7 @@ class EntryChanges:
 
 
 async def changes_of(unary: Unary, key: tuple[str, str, str], limit: int, timeout: float | None) -> EntryChanges:
-    """Returns the recent changes of an entry. `key` is its system, key and type."""
+    """Returns the recent changes of an entry. `key` is (system, entry key, type name)."""
     system, name, type_name = key
     request = cluster_pb2.ChangesRequest(key=state_pb2.StateKey(system=system, key=name, type=type_name), limit=limit)
     response = await unary("Cluster.Changes", request, timeout)

@@ -99,16 +99,16 @@ class Lock:
         self._may_have_it = False
         self._renewal: asyncio.Task[None] | None = None
         # The task inside `async with`, which is cancelled if the lock is lost. `_cancelled` is its `cancelling()` count
-        # on entry, which tells that cancellation from others.
+        # on entry, by which the lock's own cancellation is distinguished from other cancellations.
         self._holder: asyncio.Task[object] | None = None
         self._cancelled = 0
         self._lost = ""
 
     def check(self) -> None:
-        """Returns normally if the lock is still held, as far as this client knows.
+        """Checks that the lock was not lost, as far as this client knows. A released lock passes the check.
 
         Raises:
-            LockLost: the lock was lost, and another program may hold it.
+            LockLost: the lock was lost or never acquired, and another program may hold it.
         """
         if self._lost or not self.token:
             raise LockLost(self._lost or f"lock {self} was not taken")
@@ -153,7 +153,7 @@ class Lock:
 
         Raises:
             LockTaken: the lock did not become free in time.
-            CallError: the mesh could not be reached.
+            CallError: a node refused the request, or the mesh could not be reached within the waiting time.
         """
         if self.token:
             raise RuntimeError("a lock can be acquired only once; create a new one with client.lock")

@@ -58,7 +58,7 @@ class Handles(abc.ABC, Generic[Mode]):
 
         Raises:
             LockTaken: raised by the `with` if the lock was not free in time.
-            CallError: raised by the `with` if the cluster could not be reached.
+            CallError: raised by the `with` if a node refused the request, or none was reachable within `wait`.
             ValueError: the ttl is too short.
         """
         return Lock(*self._state_and_runner(), (system, name), ttl=ttl, wait=wait, others=self._others)

@@ -80,7 +80,10 @@ class CounterHandle(Handle[Mode, int]):
 
     @method
     async def reset(self) -> int:
-        """Resets the count to zero. Concurrent updates survive."""
+        """Resets the count to zero. Concurrent updates survive.
+
+        In a `GCounter` or `PNCounter`, a concurrent update also brings back its replica's whole earlier count.
+        """
         return await self._do("reset")
 
 

@@ -4,8 +4,8 @@
 process. After SIGTERM or SIGINT, running jobs and turns may finish within the drain timeout. A second signal ends them
 immediately. Processes that handlers started end with the host.
 
-Exit codes: 0 after a signal; 1 if a handler blocked the event loop for too long; 2 if the system can't be loaded, the
-node rejects the actors, or an argument is invalid.
+Exit codes: 0 after a signal or the parent's exit; 1 if a handler blocked the event loop for too long, or the parent
+exited during the import; 2 if the system can't be loaded, the node rejects the actors, or an argument is invalid.
 """
 
 from __future__ import annotations
@@ -181,9 +181,9 @@ class Host:
 
 
 def _end_session(session: HostSession, leave_s: float) -> None:
-    """Aborts the host's stream to its node once the drain timeout has passed.
+    """Stops waiting for jobs, and aborts the stream to the node. Called at the drain timeout, or by `stop_now`.
 
-    If jobs are still running, the session first gets `leave_s` to tell the node to restart them elsewhere.
+    If the host has not yet told the node that it is leaving, the abort is delayed by `leave_s` so that it can.
     """
     asyncio.get_running_loop().call_later(leave_s if session.abandon_jobs() else 0, session.abort)
 

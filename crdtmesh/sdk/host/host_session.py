@@ -94,7 +94,7 @@ class HostSession:
 
         Raises:
             RegistrationRefused: the node rejected the actors.
-            StreamError: the node violated the stream protocol.
+            StreamError: the node violated the stream protocol, or another host's definition conflicts (`Contradicted`).
             grpc.RpcError: the stream broke.
         """
         connect = actors_pb2_grpc.ActorHostStub(self._channel).Connect
@@ -122,7 +122,10 @@ class HostSession:
         self._wake()
 
     def abandon_jobs(self) -> bool:
-        """Stops waiting for jobs, so that the node starts them elsewhere. Returns False if it was not waiting."""
+        """Stops waiting for jobs, so that the node starts them elsewhere.
+
+        Returns False if the host has already told the node that it is leaving.
+        """
         self._awaits_jobs = False
         self._wake()
         return not self._is_leaving

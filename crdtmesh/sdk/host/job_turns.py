@@ -119,7 +119,10 @@ def _as_exception(error: BaseException) -> Exception:
 
 
 async def _outcome(done: asyncio.Future[tuple[Any, Exception | None]], context: Context[Any]) -> Any:
-    """Waits for a thread. A cancellation is passed to the handler, and raised here after the thread has ended."""
+    """Waits for a thread. A cancellation is passed to the handler, and raised here after the thread has ended.
+
+    A cancellation with `STREAM_CLOSED` is raised at once.
+    """
     cancellation: asyncio.CancelledError | None = None
     while not done.done():
         try:

@@ -57,6 +57,8 @@ class OpaqueCopy:
     ) -> actor_pb2.ActorState | None:
         """Returns the state and tags to send to the node, or None if the turn changed neither.
 
+        They become current at `commit`. If only the tags changed, the result omits the state.
+
         If `target` is given, the result is written into it, which saves an expensive copy of the message.
 
         Complexity: O(state).

@@ -135,7 +135,7 @@ class _Reloader:
         return worker
 
     async def _is_taken(self, new: _Worker, current: _Worker) -> bool:
-        """Waits for the new host to register. Returns True if it replaces the current host, False if it failed."""
+        """Waits for the new host to register, then stops the current host. Returns False if the new host failed."""
         verdict = await new.verdict
         if verdict:
             current.leave()

@@ -238,14 +238,14 @@ class Turns:
             record.is_busy = False
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Starts a task that `close` waits for."""
+        """Starts a task that `close` cancels."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def close(self) -> None:
-        """Cancels the running tasks and waits for them; the stream is gone, so nothing is answered any more."""
+        """Drops the queued turns, cancels the running tasks and waits up to 5 s for them. No answers are sent."""
         for record in self._records.values():
             record.queue.clear()
         own = asyncio.current_task()
@@ -591,7 +591,10 @@ def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:
 
 
 def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
-    """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these."""
+    """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these.
+
+    Also prepares the opaque state for `commit`, and raises TypeError if it was changed outside of `@applies`.
+    """
     workflow = None if context.asks is None else context.asks.workflow
     journal, opaque = context.journal, record.opaque
     if workflow is None and opaque is None:
@@ -637,14 +640,14 @@ def _describe(error: BaseException) -> str:
 
 
 def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
-    """Whether the action's `Retry` policy forbids retrying after this error. No policy retries invalid arguments."""
+    """Whether the action's `Retry` policy forbids retrying after this error. Every policy excludes `BindingError`."""
     if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
         return False
     return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
 
 
 def _refusal(error: BaseException) -> str:
-    """Returns the machine-readable reason and values of a `Refused` error, or "" for any other failure."""
+    """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise ""."""
     if isinstance(error, InsufficientRights):
         return Refused("insufficient_rights").refusal
     return error.refusal if isinstance(error, Refused) else ""

@@ -1,8 +1,8 @@
 """The base of live objects, the CRDT objects that handlers see as `ctx.state`.
 
-A live object holds the state as it reads at the start of a turn. The handler's operations are checked, recorded and
-applied to the local copy at once; their effect on other replicas is computed by the node. When the turn ends, the
-host sends the pending operations and commits, or rolls back.
+A live object is the host's copy of a state's plain value, without CRDT metadata. Each operation of a handler is
+checked, recorded and applied to the copy at once. If the turn succeeds, the host keeps the changed copy and sends the
+recorded operations to the node, which applies them to the CRDT. If the turn fails, the host rolls the copy back.
 """
 
 from __future__ import annotations

@@ -27,7 +27,10 @@ class Count(Snapshot[int]):
         return self._value
 
     def reset(self) -> None:
-        """Resets the count to zero by undoing the updates that this node has seen. Concurrent updates survive."""
+        """Resets the count to zero by undoing the updates that this node has seen. Concurrent updates survive.
+
+        In a `GCounter` or `PNCounter`, a concurrent update also brings back its replica's whole earlier count.
+        """
         self._record("reset")
         self._value = 0
 

@@ -34,7 +34,7 @@ class _View(Readable):
 
     @property
     def value(self) -> Any:
-        """The value at this view's path, as fresh plain data: dicts, tuples and scalars."""
+        """The value at this view's path, as a read-only copy: dicts, tuples and scalars."""
         return _fresh(self._held)
 
     def _item(self, step: str | int) -> Item:
@@ -214,7 +214,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     @property
     def value(self) -> dict[str, PlainValue]:
-        """The document as fresh plain data, with this turn's changes so far; lists are tuples."""
+        """A read-only copy of the document, with this turn's changes so far; lists are tuples."""
         return cast("dict[str, PlainValue]", _fresh(self._value))
 
     def set(self, fields: Mapping[str, Any]) -> None:

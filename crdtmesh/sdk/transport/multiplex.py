@@ -21,7 +21,7 @@ from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 _OPEN_TIMEOUT_S: Final = 2.0
 
 CALLS_AT_ONCE: Final = 32
-"""Number of queued calls that triggers an early send, provided that they are half of the calls in flight.
+"""Number of queued calls that triggers an early send, provided that they are at least half of the calls in flight.
 
 The node can then work on one half while the client prepares the other. Otherwise they would take turns being idle.
 """
@@ -267,7 +267,7 @@ class UnaryStream:
                 waiting[0].set_exception(error)
 
     def _expire_at(self, deadline: float) -> None:
-        """Moves the single timeout timer, which all calls share, to an earlier deadline."""
+        """Sets the single timeout timer, which all calls share, to this deadline."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._expire)

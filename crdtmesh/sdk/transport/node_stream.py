@@ -187,6 +187,7 @@ class NodeStream:
 
         Raises:
             NotConnected: the deadline passed, or the client was closed.
+            Forbidden: a node rejected the client's credentials.
         """
         self._check_open()
         if self._is_connected.is_set():
@@ -199,7 +200,10 @@ class NodeStream:
         self._check_open()
 
     async def unary(self, method: str, request: Any, *, deadline: float, metadata: Metadata = ()) -> Any:
-        """Makes a unary call and returns its response. A call that a node certainly did not accept is retried.
+        """Makes a unary call and returns its response.
+
+        The call is retried if it was not sent, or if a node that is shutting down rejected it and another node may
+        exist. `Cluster` calls are never retried.
 
         Raises:
             CallError: one of its subclasses.
@@ -270,7 +274,10 @@ class NodeStream:
         self._check_open()
 
     def _check_open(self) -> asyncio.AbstractEventLoop:
-        """Checks that calls can be made from this process and thread, and returns the event loop."""
+        """Checks that calls can be made from this process and thread, and returns the event loop.
+
+        Begins to connect if the stream was not started yet.
+        """
         check_process()
         if self._is_closed:
             raise NotConnected("the client is not open any more; make another one", outcome="not_applied")
@@ -287,7 +294,10 @@ class NodeStream:
         return loop
 
     async def _keep_connected(self) -> None:
-        """Maintains a stream to one of the addresses, and moves to the next address whenever it fails."""
+        """Maintains a stream to one of the addresses, and moves to the next address whenever it fails.
+
+        Ends permanently if a node rejects the client's credentials.
+        """
         backoff = Backoff()
         for attempt in itertools.count():
             address = self._addresses[attempt % len(self._addresses)]

@@ -39,7 +39,7 @@ class ReadCoalescer(Generic[T]):
         self._given_s: float | None = None
 
     async def take(self) -> list[T]:
-        """Returns the next message and any further messages that have already arrived.
+        """Returns the next message, and further messages that can be read within a short time; see `BUSY_SHARE`.
 
         Raises:
             CallError: as the stream does.

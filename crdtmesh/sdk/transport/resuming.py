@@ -55,7 +55,7 @@ class Dialer:
         self._channel: Any = None
 
     async def channel(self, failure: CallError | None) -> Any:
-        """Waits for a connection and returns its channel.
+        """Waits for a connection and returns its channel. After `NodeDraining`, it first tries to switch nodes.
 
         Args:
             failure: the error that ended the previous attempt; None for the first attempt.

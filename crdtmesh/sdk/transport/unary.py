@@ -147,7 +147,10 @@ class UnaryCalls:
         self._stream = await UnaryStream.open(self._channel)
 
     async def _opened(self, opening: asyncio.Task[None], timeout_s: float) -> float:
-        """Waits for the stream to open, which is faster than many separate calls. Returns the remaining timeout."""
+        """Waits for the stream to open, for up to half the timeout, and returns the remaining timeout.
+
+        Waiting is faster than making many separate calls.
+        """
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         await asyncio.wait({opening}, timeout=timeout_s / 2)
@@ -211,7 +214,7 @@ async def send(unary: Unary, request: protocol_pb2.InvocationRequest, timeout: f
     """Sends a one-way or durable call through Spawn's `Invoke` method.
 
     Raises:
-        CallError: the node refused it.
+        CallError: the node refused the call, or did not confirm it.
     """
     await unary("Actors.Invoke", request, timeout)
 
