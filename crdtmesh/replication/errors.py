@@ -29,7 +29,7 @@ class ReplicationError(MeshError):
 
 
 class StorageFailed(ReplicationError):
-    """An earlier commit failed, so this replica accepts no more updates. Nothing was applied."""
+    """This replica is read-only, because a commit failed or `read_only` is set. Nothing was applied."""
 
 
 class ReplicaIdLost(ReplicationError):

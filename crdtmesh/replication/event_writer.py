@@ -117,11 +117,11 @@ class EventWriter:
         self._logged(message, events)
 
     def log_push(self, message: bytes, system: str, events: Sequence[Event]) -> None:
-        """Adds a peer's push to the log without forcing a disk write.
+        """Adds a peer's push to the log. Forces a disk write only if the events are `sync` and this node forwards them.
 
-        The push is written when a reply or message depends on it, or when a timer fires. The delay is safe because the
-        sender logs the events too. Without it, a node that receives a steady stream of updates would spend a third of
-        its time on commits that nothing waits for.
+        Otherwise the push is written when a reply or message depends on it, or when a timer fires. The delay is safe
+        because the sender logs the events too. Without the delay, a node that receives a steady stream of updates would
+        spend a third of its time on commits that nothing waits for.
         """
         interval_ms = self._durability.of(system, events)
         if interval_ms == SYNC_MS and self.relay.is_on:  # events are forwarded only once they are on disk
@@ -166,7 +166,8 @@ class EventWriter:
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
         """Emits `Changed` for each entry that a message changed.
 
-        Also adds an equal share of the message's size (`size_bytes`) to each entry's size estimate.
+        Also adds an equal share of the message's size (`size_bytes`) to each entry's size estimate, and reports the
+        entry to `Expiry` and `FormatTracker`.
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
@@ -196,7 +197,8 @@ class EventWriter:
     def flush(self) -> None:
         """Passes the buffered records to the disk as one commit, if they are due or a reply or message waits for them.
 
-        Also forwards the batched events to this node's neighbours in the spanning tree, if that is due.
+        While a checkpoint is running, every flush writes. If the batch for the tree neighbours is due, it is forwarded
+        once its events are on disk.
         """
         kernel = self._kernel
         if not kernel.is_tainted:

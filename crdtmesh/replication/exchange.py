@@ -74,13 +74,13 @@ class Exchange:
     # --- maintenance tasks
 
     def _begin_round(self) -> None:
-        """Starts an anti-entropy round, and lets quorum requests and shard transfers retry or time out."""
+        """Starts an anti-entropy round, repeats incomplete catch-up requests, and advances the shard transfers."""
         self._repairer.begin_round(self._event_writer.relay)
         self._quorum.ask_again()
         self._transfer.advance()
 
     def _trim(self) -> None:
-        """Drops the events that all voters and linked peers have applied from each shard's dot-to-entry index."""
+        """Trims the shards' dot indexes (`state.stability`), unless a checkpoint or shard transfer is using them."""
         is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
@@ -94,7 +94,8 @@ class Exchange:
     def on_digest(self, source: str, packed: Sequence[PackedDigest]) -> None:
         """Handles a DIGEST, which has hashes of the peer's applied sets (the events that it has applied, per shard).
 
-        Responds with this node's applied set for each shard whose hash differs.
+        Responds with this node's applied set for each shard whose hash differs, unless `_is_skipped` names all these
+        shards of a system. Records the other shards as equal.
         """
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():

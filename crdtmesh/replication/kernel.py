@@ -98,7 +98,10 @@ class Kernel:
         self.is_identity_lost = False
 
     def next_deadline_ns(self, expiring_ms: int) -> int | None:
-        """Returns the earliest deadline, or None. `expiring_ms` is the wall-clock time of the next expiry check."""
+        """Returns the earliest deadline, or None. `expiring_ms` is the wall-clock time of the next expiry check.
+
+        Maintenance tasks count only while the replica is writable and has a linked peer.
+        """
         due_ns = self.timers.due_ns
         if self.maintenance.due_ns < due_ns and self.outbox and self.read_only_reason is None:
             due_ns = self.maintenance.due_ns
@@ -108,7 +111,7 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether there is output for the I/O layer: events to report, payloads to send, or records to write."""
+        """Whether the driver has work: events to report, payloads to send, records to write, or a quorum flush."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
         return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
@@ -142,7 +145,10 @@ class Kernel:
     # --- checking peers' clocks and our replica id
 
     def observe_stamp(self, time: int, source: str) -> None:
-        """Advances the hybrid clock past a peer's stamp. Raises an alarm instead if the stamp is too far ahead."""
+        """Advances the hybrid clock past a peer's stamp, unless the stamp is too far ahead.
+
+        The first of a series of such stamps from one peer emits an alarm.
+        """
         if self.systems.clock.observe(time, now_ms=self.wall_ms):
             self.ahead.pop(source, None)
             return
@@ -173,7 +179,7 @@ class Kernel:
 
     @property
     def is_settled(self) -> bool:
-        """Whether all visible state is on disk."""
+        """Whether all visible state is on disk, except for updates whose durability rule lets them wait."""
         return self.barrier.is_clear and not self.is_tainted
 
     def answer(self, answer: Answer) -> None:
@@ -194,7 +200,8 @@ class Kernel:
     def wait(self, ticket: Hashable | None) -> None:
         """Reports success for a ticket (a caller's handle) once all events applied so far are on disk.
 
-        That may be immediately. If the disk has failed, the ticket fails instead.
+        That may be immediately. Events whose durability rule is not `sync` are not awaited. If the disk has failed, the
+        ticket fails instead.
         """
         if ticket is None:
             return

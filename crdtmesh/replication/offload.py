@@ -8,8 +8,8 @@ Such work is therefore split into three steps:
 3. Back on the loop, the driver calls `use` through `Replica.worked`. A result that changes entries is used only if the
    entries have not changed since step 1. Otherwise the work is repeated, and as a last resort it runs on the loop.
 
-A replica therefore reaches the same state with and without a thread. `ReplicationOptions.is_large` decides which work
-is offloaded.
+A replica therefore reaches the same state with and without a thread. Work is offloaded if it is large
+(`ReplicationOptions.is_large`), or has many operations or dots.
 """
 
 from collections.abc import Callable

@@ -45,7 +45,8 @@ class OffloadedJoin:
         """Prepares a message's deltas for a join in a thread. Returns None if they must be joined on the event loop.
 
         A message stays on the loop if it is already applied, covers several shards, or changes an entry more than once.
-        It also stays there if it changes a Yjs document, because the Yjs library is bound to one thread.
+        It also stays there if an entry's row is corrupt, or if it changes a Yjs document, because the Yjs library is
+        bound to one thread.
         """
         if isinstance(message, wire.Push):
             if len(message.sections) != 1:

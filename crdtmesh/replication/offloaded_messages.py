@@ -1,9 +1,9 @@
 """Large peer messages: decoded and joined in a worker thread, then applied in order.
 
 Decoding and joining are two steps, and the `OffloadedMessage` is emitted as an `OffloadedWork` for each. Large messages
-for one shard are applied in the order of arrival. Other messages are applied immediately, with one exception: a push
-from the same peer that changes the large message's entry waits for the large message, so that no reader sees the later
-change without the earlier one.
+for one shard are applied in the order of arrival. Other messages are applied immediately, with two exceptions for
+messages from the same peer. A chunk of a shard transfer waits for an earlier large chunk. A push waits for a large
+message whose first key it changes, so that no reader sees the later change without the earlier change.
 """
 
 from collections.abc import Callable, Mapping
@@ -237,7 +237,7 @@ class OffloadedMessages:
         return len(self._messages) < _WAITING_MAX and waiting_bytes + size_bytes <= _WAITING_BYTES_MAX
 
     def offload_join(self, frame: wire.Frame, source: str, push: wire.Push, system: System) -> bool:
-        """Starts joining a push in a thread if it removes or replaces many dots. Returns True if it took the push."""
+        """Queues a push with many dots for a join in a thread. Returns False if the caller must apply the push."""
         may_offload = self._options.offload_bytes_min > 0 and self.resumed is None and system.name in self._systems
         if not may_offload or not _is_heavy(push) or not self._has_capacity(len(frame.message)):
             return False
@@ -255,7 +255,7 @@ class OffloadedMessages:
     def finish_step(self, message: OffloadedMessage) -> list[wire.Frame]:
         """Handles a finished decode or join step. Returns the message's frame and the frames that waited for it.
 
-        Returns an empty list if the message needs another step or must wait for an earlier message.
+        Returns an empty list if the message must wait for an earlier message, or if this call starts another step.
         """
         name = message.frame.system
         try:
@@ -314,7 +314,7 @@ class OffloadedMessages:
         return () if self.resumed is None else self.resumed.contexts
 
     def is_reading(self, shard: Shard | None) -> bool:
-        """Returns True if a large message for this shard has arrived but is not applied yet."""
+        """Returns True if a large push or repair for this shard has arrived but is not applied yet."""
         return shard is not None and any(
             self._queue_of(message) == (shard.system, shard.number) for message in self._messages
         )

@@ -118,7 +118,7 @@ class OffloadedUpdate(OffloadedWork):
         self.event = event
 
     def use(self) -> None:
-        """Attaches this result to the update, unless the entries have changed in the meantime."""
+        """Attaches this result to the update, unless the entries or the shard's next dot have changed meanwhile."""
         if self.is_current:
             # The update is about to refer to this object, so refer back only to a copy of it. A reference cycle would
             # keep this memory until a full garbage collection.

@@ -139,8 +139,8 @@ class ReplicationOptions:
             forwarded between neighbours (`push.tree`), which uses the fewest bytes but takes several intervals to reach
             every node.
         push_tree: whether forwarding follows a tree. If False it uses every link, which suits a sparse mesh.
-        repair_interval_ns: time between anti-entropy rounds, each with one random peer. A longer time repairs lost
-            pushes later. A shorter time increases the digest traffic, which is 80 bytes per system and round.
+        repair_interval_ns: time between anti-entropy rounds, each with one peer. A longer time repairs lost pushes
+            later. A shorter time increases the digest traffic, which is 80 bytes per system and round.
         repair_jitter_ns: each interval is shortened by a random time up to this, so that the rounds of different nodes
             do not synchronize. Must be less than the interval.
         repair_timeout_ns: a repair or shard transfer is abandoned after this long without progress.
@@ -151,8 +151,9 @@ class ReplicationOptions:
             defaults give 768 KiB, about the bandwidth-delay product of 100 Mbit/s and 60 ms.
         outgoing_bytes_per_peer_max: limit on the pushes queued for one peer. Further pushes are dropped, and
             anti-entropy repairs the peer.
-        checkpoint_log_bytes: log size that starts a checkpoint. 1 MiB is about 40,000 events, which a restart replays
-            in 1 to 2 s. A larger size slows restarts; a smaller size rewrites hot entries more often.
+        checkpoint_log_bytes: log size that starts a checkpoint, as weighted by `log.checkpoint.counted_bytes`. 1 MiB is
+            about 40,000 small events, which a restart replays in 1 to 2 s. A larger size slows restarts; a smaller size
+            rewrites hot entries more often.
         checkpoint_log_rows: number of log rows that starts a checkpoint.
         checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
             small entry). Entries that are already encoded do not count.

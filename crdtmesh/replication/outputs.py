@@ -28,7 +28,10 @@ class EntryKey(NamedTuple):
 
 
 class SendTo(NamedTuple):
-    """A payload for a peer. It may safely be lost, duplicated or reordered. Pushes have priority over repairs."""
+    """A payload for a peer. It may safely be lost, duplicated or reordered.
+
+    `is_repair` is True for every message other than a push. Pushes have priority.
+    """
 
     peer: str
     payload: bytes
@@ -49,7 +52,10 @@ Outgoing = SendTo | Persist
 
 
 class Committed(NamedTuple):
-    """The operation that `ticket` identifies succeeded: all that it wrote or saw is on disk, so it may be answered."""
+    """The operation that `ticket` identifies succeeded, and may be answered.
+
+    All that it wrote or saw is on disk, except for updates whose durability rule lets them wait (`log.durability`).
+    """
 
     ticket: Hashable
 
@@ -149,7 +155,7 @@ class Explanation(NamedTuple):
 
 
 class PeerExplained(NamedTuple):
-    """The result of `Replica.explain_at`. `explanation` is None if the peer did not respond in time."""
+    """The result of `Replica.explain_at`. `explanation` is None if the request was not sent or got no response."""
 
     ticket: Hashable
     explanation: Explanation | None

@@ -87,7 +87,7 @@ class Receiver:
         }
 
     def peer_up(self, peer: str) -> None:
-        """Handles a new link, and tells the peer that this node accepts compressed pushes."""
+        """Handles a new link. Unless this node is read-only, tells the peer that it may send compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
             self._kernel.send_body(peer, Kind.PUSH_RESET, b"")
@@ -115,7 +115,10 @@ class Receiver:
             self._reject(source, error)
 
     def _on_step_done(self, message: OffloadedMessage) -> None:
-        """Applies a large message that was decoded in a thread, and then the messages that waited for it."""
+        """Runs after a thread has decoded or joined a large message.
+
+        If no step remains and no earlier message is ahead, applies the message and then those that waited for it.
+        """
         try:
             for frame in self._offloaded_messages.finish_step(message):
                 self._offloaded_messages.resumed = message if frame is message.frame else None

@@ -192,7 +192,7 @@ class Replica:
     # --- peers
 
     def peer_up(self, peer: str, *, now_ns: int) -> None:
-        """Handles a new link to a peer, and starts anti-entropy with the peer."""
+        """Handles a new link to a peer. Emits `Rejected` instead if PEERS_MAX other peers are linked."""
         kernel = self._kernel
         kernel.now_ns = now_ns
         if len(kernel.outbox) >= PEERS_MAX and peer not in kernel.outbox:
@@ -224,7 +224,10 @@ class Replica:
         self._kernel.outbox.refused(peer)
 
     def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
-        """Applies the result of an `OffloadedWork` after its `work` has finished."""
+        """Applies the result of an `OffloadedWork` after its `work` has finished.
+
+        A read-only replica drops the result if the work `changes_state`.
+        """
         kernel = self._kernel
         if kernel.read_only_reason is None or not work.changes_state():
             kernel.now_ns, kernel.wall_ms, self.recent.at_ms = now_ns, wall_ms, wall_ms
@@ -247,6 +250,9 @@ class Replica:
 
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
         """Applies an update as one atomic event, and replicates it to all peers.
+
+        Companion entries beyond COMPANIONS_PER_EVENT_MAX follow in further events. If a bounded counter has too few
+        rights, `RightsWanted` is emitted before the error is raised.
 
         Args:
             update: the update. If an actor's turn holds a snapshot of an entry, that snapshot must be the update's
@@ -341,17 +347,20 @@ class Replica:
         self._event_writer.hurry()
 
     def barrier(self, ticket: Hashable | None) -> None:
-        """Emits `Committed(ticket)` once all events that are visible now are on disk, which may be immediately."""
+        """Emits `Committed(ticket)` once all events that are visible now are on disk, which may be immediately.
+
+        Events whose durability rule is not `sync` are not awaited. If the disk fails, `CommitFailed` follows instead.
+        """
         self._kernel.wait(ticket)
 
     @property
     def is_read_only(self) -> bool:
-        """Whether the replica has stopped writing and receiving from peers because its disk has failed."""
+        """Whether the replica refuses updates and ignores peers, because its disk has failed or `read_only` is set."""
         return self._kernel.read_only_reason is not None
 
     @property
     def is_settled(self) -> bool:
-        """Whether all visible events are on disk."""
+        """Whether all visible events are on disk, except for those whose durability rule lets them wait."""
         return self._kernel.is_settled
 
     @property
@@ -511,7 +520,7 @@ class Replica:
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def reconcile(self) -> None:
-        """Stops counting this node toward quorums until it has caught up with a peer. `Reconciled` is emitted then."""
+        """Restarts catch-up (`quorum.recovery`). This node does not count toward quorums until it has caught up."""
         self._quorum.recovery.begin_again()
 
     @property
@@ -529,7 +538,7 @@ class Replica:
         self._kernel.is_identity_lost = False
 
     def counters(self) -> dict[str, int]:
-        """Returns the counters since the start, by name. `docs/reference/metrics.md` explains them."""
+        """Returns the replica's counters and gauges by name. `docs/reference/metrics.md` explains them."""
         return self._transfer.counters() | {
             "index.forced": self._exchange.trimmer.forced,
             "expiry.removed": self._removal.count,
@@ -546,7 +555,7 @@ class Replica:
 
     @property
     def lagging(self) -> frozenset[str]:
-        """The peers that missed a push because a queue was full, and whose anti-entropy round has not started yet."""
+        """The peers that missed a push or could not decompress it, and whose anti-entropy round has not started yet."""
         return frozenset(self._kernel.outbox.lagging)
 
     @property
@@ -582,7 +591,7 @@ class Replica:
         return None if entry is None or entry.is_bottom else entry
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
-        """Returns True if this replica knows of an update of the entry with this operation id."""
+        """Returns True if an update with this operation id would be a duplicate; see `operation_ids.is_repeated`."""
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
@@ -627,11 +636,11 @@ class Replica:
         return self._systems.keys_up_to(most, system, prefix, type_name)
 
     def kept_calls(self) -> Iterator[EntryKey]:
-        """Yields the keys of all outbox calls (`state.durable_calls`). Decodes no entries."""
+        """Yields the keys of all outbox calls (`state.durable_calls`), including cleared calls. Decodes no entries."""
         return self.marked(CALL_TYPE, CALLS_MARK)
 
     def dead_letter_keys(self) -> Iterator[EntryKey]:
-        """Yields the keys of all dead letters that are still stored. Decodes no entries."""
+        """Yields the keys of all dead letters, including cleared dead letters. Decodes no entries."""
         return self.marked(CALL_TYPE, DEAD_LETTER_MARK)
 
     def message_blocks(self) -> Iterator[EntryKey]:
@@ -639,13 +648,16 @@ class Replica:
         return self.marked(BLOCK_TYPE, CALLS_MARK)
 
     def marked(self, type_name: str, mark: str) -> Iterator[EntryKey]:
-        """Yields the keys of one type that contain the substring `mark`. Decodes no entries. Complexity: O(keys)."""
+        """Yields the keys of one type that contain the substring `mark`, including those of empty entries.
+
+        Decodes no entries. Complexity: O(keys).
+        """
         for shard in self._systems:
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
 
     def writer_of(self, key: EntryKey, dot: Dot) -> bytes:
-        """Returns the replica id of a dot in the entry with this key."""
+        """Returns the replica id of a dot in the entry with this key; empty if the key's shard does not exist."""
         shard = self._systems.find_for(key)
         return b"" if shard is None else shard.table.id_of(replica_of(dot))
 
@@ -687,7 +699,7 @@ class Replica:
         return self._systems.names
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """Returns the number of applied events for each replica id. A node has a new replica id after each start."""
+        """Returns the number of applied dots for each replica id. A node has a new replica id after each start."""
         return self._systems.applied_by_run()
 
     def summary(self) -> list[SystemSummary]:
@@ -719,7 +731,7 @@ class Replica:
 
     @property
     def has_news(self) -> bool:
-        """Whether `take_outgoing` or `take_events` has something to return now."""
+        """Whether `take_outgoing` or `take_events` may have something to return now."""
         return self._kernel.has_news
 
     def settle(self) -> None:

@@ -101,15 +101,15 @@ class Update:
 
     @property
     def is_read_only(self) -> bool:
-        """Whether the update has no operations and changes nothing.
+        """Whether the update has no operations and is not a batch (`is_batch`).
 
-        It is used to read a linearizable register: a majority confirms the current value, which is written again if
+        Such an update reads a linearizable register: a majority confirms the current value, which is written again if
         necessary.
         """
         return not self.operations and not self.is_batch
 
     def with_companions(self, companions: Sequence[Part]) -> "Update":
-        """Returns a copy with different `companions`, and without `level`, `timeout_ms` and `wants_value`."""
+        """Returns a copy with different `companions`. Resets `level`, `timeout_ms`, `wants_value` and `precomputed`."""
         return Update(
             self.key,
             self.operations,
@@ -124,7 +124,7 @@ class Update:
         )
 
     def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":
-        """Returns a copy with different entries and operations, and without `companions` and `answer`."""
+        """Returns a copy with different entries, operations and `inside`, and without `companions` and `answer`."""
         (key, operations), *others = parts
         update = Update(
             key,

@@ -184,7 +184,7 @@ class Updates:
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update in the general case: several entries of one shard, operation ids, ttls, outbox calls.
 
-        An update that repeats an operation id changes nothing.
+        A batch (`Update.is_batch`) that repeats an operation id changes nothing.
         """
         prepared = self._prepare(update, wall_ms)
         if prepared is None:
@@ -241,6 +241,8 @@ class Updates:
 
     def begin_offloaded(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
         """Creates the `OffloadedUpdate` for an update. It becomes `update.precomputed` after it has run in a thread.
+
+        Removes the update's expired entries, and creates its missing entries empty.
 
         Returns:
             None if the update is a duplicate, would be rejected, or needs more than one event.
@@ -373,7 +375,7 @@ class Updates:
     # --- entries
 
     def make(self, key: EntryKey) -> tuple[Shard, Entry]:
-        """Creates an empty entry without an event, and returns it with its shard.
+        """Returns a key's shard and entry. A missing entry is created empty, without an event.
 
         Raises:
             UnknownType, LimitExceeded: nothing was changed.
@@ -424,7 +426,10 @@ class Updates:
         return None if checked == NO_EXPIRY_MS and self._expiry.of(key) is None else checked
 
     def _as_it_is(self, key: EntryKey) -> Entry:
-        """Returns the entry to report for a duplicate update. For a missing key, this is a temporary empty entry."""
+        """Returns the entry to report for a duplicate update, after removing it if it has expired.
+
+        For a missing key, the result is a temporary empty entry.
+        """
         found = self._systems.entry(key)
         if found is None:
             shard, found = self.make(key)
@@ -468,6 +473,7 @@ class Updates:
         """Applies operations on several entries as one event, and drops the new entries (`made`) that stayed empty.
 
         Raises:
+            InvalidOperation: an operation is invalid for its entry; nothing was changed.
             LimitExceeded: the event has more keys than peers accept; nothing was changed.
         """
         if len(parts) > KEYS_PER_EVENT_MAX:

@@ -14,8 +14,7 @@ from crdtmesh.replication.state.events import AnyType
 from crdtmesh.replication.state.systems import Systems, shard_number
 from crdtmesh.replication.state.unknown_types import canonical
 
-# Limit on the dot ranges reported per replica id and set of dots (live, applied, known). Enough to show where the gaps
-# are, and keeps a message below 1 MB.
+# Limit on the dot ranges reported per replica id and set of dots (live, applied, known). Enough to show the gaps.
 INTERVALS_MAX: Final = 100
 
 # Limit on the replica ids reported. Those that wrote the entry have priority.

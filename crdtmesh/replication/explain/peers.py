@@ -40,7 +40,7 @@ class PeerExplainer:
     def ask(self, ticket: Hashable, peer: str, key: EntryKey, *, timeout_ns: int, now_ns: int) -> None:
         """Asks a peer for a diagnostic report (explanation) on its copy of an entry.
 
-        Exactly one `PeerExplained` is emitted later. Its explanation is None if the request cannot be sent, times out,
+        Exactly one `PeerExplained` follows. Its explanation is None if the request cannot be sent, times out,
         or loses its link.
         """
         kernel = self._kernel
@@ -53,7 +53,7 @@ class PeerExplainer:
         kernel.send_body(peer, wire.Kind.EXPLAIN, encode_request(Request(self._number, key)), key.system)
 
     def on_request(self, source: str, request: Request, system: System, _: wire.Frame) -> None:
-        """Handles an EXPLAIN by sending the diagnostic report on the local copy of the entry."""
+        """Handles an EXPLAIN by sending the diagnostic report on the local copy of the entry, unless `is_silent`."""
         if self.is_silent:
             return
         capture = EntryCapture(self._kernel.systems, request.key._replace(system=system.name))

@@ -232,7 +232,7 @@ class Checkpoints:
         self._marks = []
 
     def _is_covered(self, mark: _Mark) -> bool:
-        """Returns True if a shard's rows on disk are up to date. Most shards are idle between two checkpoints."""
+        """Returns True if a shard's contexts and index on disk are current, as they are for an idle shard."""
         if mark.trims != mark.shard.trims:
             return False
         return self._written.get((mark.shard.system, mark.shard.number)) == mark[1:]
@@ -299,8 +299,8 @@ def clock_record(bound_ms: int) -> StateRecord:
 def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateRecord]:
     """Yields the records that store an entry, and updates `entry.size_bytes`.
 
-    These are its row and, for a Yjs document, the added and deleted rows of its large updates, which are stored
-    separately.
+    The records are its row and, for a Yjs document, the added and deleted rows of its large updates. A small job entry
+    is then replaced in memory by its row (`EntryTable.repack`).
     """
     large = large_pieces(entry)
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
@@ -325,7 +325,7 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
 
 
 def _offload_row(shard: Shard, number: int) -> OffloadedRow | None:
-    """Starts encoding a large dirty entry in a thread and returns the pending row. Returns None for other entries."""
+    """Queues a large entry for encoding in a thread, marks it clean, and returns the pending row; else None."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
     row = None if entry is None else shard.offloaded_rows.ask(entry, shard.table)
     if row is not None:

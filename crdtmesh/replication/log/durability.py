@@ -24,7 +24,7 @@ class Durability:
         self._rules = KeyRules(rules)
 
     def of(self, system: str, events: Iterable[Event]) -> int:
-        """Returns the shortest interval that the events' entries require, or NEVER_MS if they are all `none`."""
+        """Returns the entries' shortest interval: SYNC_MS if any is `sync`, NEVER_MS if all are `none`."""
         if self._rules.is_empty:
             return SYNC_MS
         shortest = NEVER_MS

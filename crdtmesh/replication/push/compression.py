@@ -5,11 +5,11 @@ one. It is therefore sent as the items in which it differs from a *reference pus
 full. This takes 16 to 30 bytes instead of 70. The receiver restores the exact bytes before it handles the message.
 
 A reference is identified by a hash of its bytes, not by a counter on which the two sides could disagree. Both sides
-keep the last REFERENCES_MAX small uncompressed pushes in LRU order, so they evict the same references. A peer gets
-compressed pushes only after it has sent PUSH_RESET, which it does when the link comes up. If the peer lacks the
-reference push, the sender sends it first. This is harmless, because applying an event twice changes nothing. If a
-reference is missing anyway, the push is lost: the receiver sends PUSH_RESET, gets the references again, and is repaired
-by anti-entropy.
+keep the last REFERENCES_MAX small uncompressed pushes in LRU order, so they evict the same references. A peer sends
+PUSH_RESET when its link comes up, and compression begins, for all peers, once any peer has sent it. If a peer lacks the
+reference push or has not sent PUSH_RESET, the sender sends the reference push first. This is harmless, because applying
+an event twice changes nothing. If a reference is missing anyway, the push is lost: the receiver sends PUSH_RESET, gets
+the references again, and is repaired by anti-entropy.
 """
 
 from typing import Final, NamedTuple, TypeVar
@@ -88,8 +88,8 @@ class Compressor:
         # For each peer that accepts compression, the reference pushes that it holds, in LRU order. They are tracked per
         # peer because not all peers get the same pushes.
         self._held: dict[str, dict[bytes, _ReferencePush]] = {}
-        # All reference pushes by hash, in LRU order, and the hash of the newest reference push for each shape (header,
-        # replica ids and item count).
+        # The last REFERENCES_MAX reference pushes by hash, in LRU order, and the hash of the newest reference push for
+        # each shape (header, replica ids and item count).
         self._references: dict[bytes, _ReferencePush] = {}
         self._by_shape: dict[_Shape, bytes] = {}
 
@@ -108,7 +108,7 @@ class Compressor:
             self._held[peer] = {}
 
     def end(self, peer: str) -> None:
-        """Stops compressing for a peer whose link is down. It may come back with a version that lacks compression."""
+        """Stops tracking the reference pushes of a peer whose link is down."""
         self._held.pop(peer, None)
 
     def compress(self, message: bytes) -> Compressed | None:
@@ -134,7 +134,10 @@ class Compressor:
         return Compressed(push, name, b"")
 
     def payloads(self, peer: str, push: Compressed) -> list[bytes]:
-        """Returns the payloads of a compressed push for one peer, preceded by its base push if the peer lacks that."""
+        """Returns the payloads of a compressed push for one peer, and records that the peer holds the reference push.
+
+        The reference push comes first if the peer lacks it.
+        """
         reference, name, payload = push
         held = self._held.get(peer, {})
         is_held = held.get(name) is reference

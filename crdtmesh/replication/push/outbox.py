@@ -1,9 +1,9 @@
 """Encodes local events as PUSH messages, and queues them for each peer.
 
-Every peer is sent every local event once the event is on disk. Updates of one key within one disk write are coalesced
-into one event. Events are not forwarded unless `push_interval_ns` is set (`push.tree`), because with up to about 30
-peers the origin can reach all of them, and anti-entropy repairs losses. If a peer's queue is full, further pushes are
-dropped and the peer is marked for repair.
+Every peer is sent every local event, by default once the event is on disk (`log.durability`). Updates of one key within
+one flush are coalesced. Events are not forwarded unless `push_interval_ns` is set (`push.tree`), because with up to
+about 30 peers the origin can reach all of them, and anti-entropy repairs losses. If a peer's queue is full, further
+pushes are dropped and the peer is marked for repair.
 """
 
 from collections.abc import Sequence
@@ -34,7 +34,7 @@ BATCH_BYTES_MAX: Final = 64 * 1024
 
 
 def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
-    """Merges the events of each key, so that the key is sent and logged only once.
+    """Merges the events of each key, up to _JOINED_MAX at a time, so that fewer events are sent and logged.
 
     Args:
         events: events of one shard and replica id, ordered by dot.

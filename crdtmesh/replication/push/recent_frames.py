@@ -48,7 +48,7 @@ class RecentFrames:
     def is_forged(self, table: ReplicaTable, message: bytes, shard: int, event: Event) -> bool:
         """Returns True if an already applied event had different content when it first arrived.
 
-        Returns False if the copies cannot be compared because one of them was coalesced (`outbox.coalesce`).
+        Returns False if the first copy is no longer kept, or if the two were coalesced differently (`outbox.coalesce`).
         """
         before = self._by_event.get(_name(shard, event.first))
         if before is None or before == message:

@@ -1,7 +1,7 @@
 """Push tree: forwards events from neighbour to neighbour, for links where bandwidth matters more than latency.
 
-A replica sends each neighbour one batch per system every `push_interval_ns`. The batch has all local and remote events
-that arrived since the previous batch, except those that came from that neighbour. The first batch after a pause is sent
+A replica sends each neighbour one batch per system every `push_interval_ns`. The batch has the local and pushed events
+that are new since the previous batch, except those that came from that neighbour. The first batch after a pause is sent
 immediately. Events of many replicas thus share a message, and each event crosses a link only once.
 
 Neighbours are defined by a binary tree over the sorted names of all linked nodes, so nodes that see the same links
@@ -57,7 +57,8 @@ class RelayBatch:
     def __init__(self) -> None:
         self.systems: dict[str, dict[tuple[int, Dot], _RelayedEvent]] = {}
         self.size_bytes = 0
-        # This node's own replica ids, as pairs of system and index in that system's table.
+        # The writers of the local events in this batch, as pairs of system and replica index (the high bits of a dot).
+        # Only their events are coalesced before forwarding; see `for_peer`.
         self._own: set[tuple[str, int]] = set()
 
     def add(self, system: str, shard: int, event: Event, peer: str | None) -> None:

@@ -48,7 +48,7 @@ class EntryView(Protocol):
 
 
 class Entry:
-    """The state of one `(key, type)`. Only its shard may change it.
+    """The state of one `(key, type)`. Only its shard may change its store.
 
     Attributes:
         name: the key and type, without the system.
@@ -183,7 +183,7 @@ class Snapshot:
 
     @property
     def is_detached(self) -> bool:
-        """Whether the entry has changes that this snapshot does not show."""
+        """Whether the snapshot has its own store, so that the entry may have changes that it does not show."""
         return self.own_store is not None
 
     @property

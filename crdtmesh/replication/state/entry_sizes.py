@@ -112,7 +112,7 @@ def require_room(
         Whether the entry is above the soft limit.
 
     Raises:
-        LimitExceeded: the entry would exceed the hard limit, or the update exceeds the limit for one update. Nothing
+        LimitExceeded: the entry would exceed the hard limit, or a Yjs update exceeds the limit for one update. Nothing
             was changed.
     """
     is_document = entry.name.type_name == DOCUMENT_TYPE

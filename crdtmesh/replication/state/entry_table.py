@@ -160,7 +160,7 @@ class EntryTable:
         return self._unpacked(number, entry) if type(entry) is bytes else entry  # type: ignore[return-value]
 
     def peek_view(self, key: EntryKey) -> EntryView | None:
-        """Returns a read-only view of an entry, or None if it is empty.
+        """Returns a read-only view of an entry, or None if it is missing or empty.
 
         An entry that is still encoded is decoded lazily and temporarily.
         """
@@ -175,7 +175,7 @@ class EntryTable:
         return None if entry is None or entry.is_bottom else entry
 
     def packed(self, number: int) -> bytes | None:
-        """Returns an entry's encoded row. None if the entry is decoded, or is a document stored in several rows."""
+        """Returns an entry's encoded row. None if the entry is dropped, decoded, or stored in several rows."""
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
@@ -387,7 +387,7 @@ class EntryTable:
         self._dropped, self._returned = {}, {}
 
     def sorted(self, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[Entry]:
-        """Yields the non-empty entries for reading only, ordered by key and type."""
+        """Yields the non-empty entries with a key prefix for reading only, ordered by key and type, after `after`."""
         for _, number in self.sorted_names(prefix, after):
             entry = self.peek(number)
             if entry is not None and not entry.is_bottom:

@@ -9,18 +9,18 @@ One node writes the removal (`quorum.expiry_removal`). It first asks all voters 
 voter may have extended the ttl.
 
 Every update with a ttl rewrites the expiry entry, even if the time is unchanged. An update that is concurrent with the
-removal therefore leaves either both entries or neither. One case needs an extra rule. A write of the expiry entry
-supersedes earlier writes, so a node can have the expiry time of a later update before it has an earlier update:
+removal therefore leaves either both entries or neither. Updates that arrive out of order need an extra rule:
 
-    a: adds milk, until 10:00; then bread, until 10:00      b: has only the bread and its expiry time
-    b removes the bread and the only expiry time; the milk arrives later, and never expires
+1. Node a adds milk and then bread, both until 10:00. The second expiry time supersedes the first.
+2. Node b receives only the bread. After 10:00 it removes the bread and the expiry time.
+3. The milk arrives at b. Its expiry time is already superseded, so the milk would never expire.
 
 A node therefore removes an entry only if it has applied all events that the expiry entry has superseded. If such an
 event was lost with a disk, the entry stays hidden and is not removed until it is written again.
 
-The entry that holds a key's operation ids (`operation_ids`) is removed in the same way, after OPERATION_ID_MS without a
-new id. That time is measured on the monotonic clock, from when this node saw the last id, so that a wrong wall clock
-cannot make a retry unsafe.
+The entry that holds a key's operation ids (`operation_ids`) is removed after OPERATION_ID_MS without a new id, and the
+voters are not asked. That time is measured on the monotonic clock, from when this node saw the last id, so that a wrong
+wall clock cannot make a retry unsafe.
 """
 
 from collections.abc import Callable
@@ -82,7 +82,10 @@ def checked_ttl(key: EntryKey, ttl_ms: int) -> int:
 
 
 def writing(companion: Entry | None, ttl_ms: int, *, wall_ms: int) -> Operation:
-    """Returns the operation that moves an expiry time to `ttl_ms` from now, but never earlier. 0 clears the expiry."""
+    """Returns the operation that moves an expiry time to `ttl_ms` from now, but never earlier.
+
+    NO_EXPIRY_MS clears the expiry time, and INSIDE_MS is stored as it is.
+    """
     if ttl_ms == NO_EXPIRY_MS:
         return Operation("clear")
     if ttl_ms == INSIDE_MS:
@@ -116,7 +119,7 @@ class Expiry:
         self._systems = systems
         self._changed = changed
         # `_due` has each entry's expiry time. `_queue` is a heap of the times at which to check entries. Items are
-        # never deleted from it; an item is ignored unless `_queued` has the same time for its key.
+        # not deleted early; an item is ignored unless `_queued` has the same time for its key.
         self._due: dict[EntryKey, int] = {}
         self._queue: list[tuple[int, EntryKey]] = []
         self._queued: dict[EntryKey, int] = {}
@@ -130,7 +133,10 @@ class Expiry:
         return len(self._due)
 
     def rule_ms(self, key: EntryKey) -> int | None:
-        """Returns the ttl that the `ttl_rules` option sets on each update of a key, or None."""
+        """Returns the ttl that the `ttl_rules` option sets on each update of a key, or None.
+
+        No rule applies to a companion entry, or to a type that cannot be removed.
+        """
         if self._rules.is_empty or SEPARATOR in key.key:
             return None
         ttl_ms = self._rules.of(key)
@@ -173,7 +179,7 @@ class Expiry:
         self._refresh(EntryKey(companion.key.system, name, type_name), companion if is_expiry else None)
 
     def _refresh(self, key: EntryKey, companion: Entry | None = None) -> None:
-        """Records an entry's current expiry time, and unhides the entry if that time has changed.
+        """Records an entry's expiry time. Hides a deleted register, or else unhides the entry if the time changed.
 
         `companion` is the hidden entry that stores the expiry time. Passing it saves a lookup.
         """
@@ -206,7 +212,7 @@ class Expiry:
     # --- entries that are due
 
     def advance(self, wall_ms: int, now_ns: int) -> None:
-        """Updates the time. If the wall clock jumped back, unhides the entries that were hidden too early."""
+        """Updates the time. If the wall clock fell by more than GRACE_MS, unhides the entries hidden too early."""
         was_ahead = wall_ms < self.wall_ms - GRACE_MS
         self.wall_ms, self.now_ns = wall_ms, now_ns
         if was_ahead:
@@ -235,7 +241,10 @@ class Expiry:
         return found
 
     def expiring_ms(self, key: EntryKey) -> int | None:
-        """Returns when a queued entry expires. None if it no longer expires, or was queued for its operation ids."""
+        """Returns when a queued entry expires. None if it no longer expires, or was queued for its operation ids.
+
+        Also drops the recorded expiry time of a register that no longer expires.
+        """
         expires_ms = self._due.get(key)
         if expires_ms is not None and key.type_name == REGISTER_TYPE and self._stated_ms(key) is None:
             del self._due[key]  # the register now has a value that does not expire

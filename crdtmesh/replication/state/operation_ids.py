@@ -3,7 +3,7 @@
 A key's ids are stored in a hidden companion entry: an add-wins set of (id, expiry time). For a turn the element also
 holds the reply, which is returned to a retry. The set changes in the same event as the update, so every node that has
 the update also has its id. An id is remembered for OPERATION_ID_MS, or until the key has OPERATION_IDS_PER_KEY_MAX
-newer ids. Pruning scans all ids, so only one update in PRUNE_EVERY does it. If updates stop, `expiry` removes the set.
+newer ids. Pruning scans all ids, so most updates skip it (PRUNE_EVERY). If updates stop, `expiry` removes the set.
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
@@ -62,14 +62,14 @@ class Answer(NamedTuple):
 NO_ANSWER: Final = Answer()
 
 PRUNE_EVERY: Final = 64
-"""Ids are pruned once per this many updates, so a set may exceed OPERATION_IDS_PER_KEY_MAX by this many."""
+"""Ids are pruned when their number is a multiple of this, or exceeds OPERATION_IDS_PER_KEY_MAX by at least this."""
 
 # Limit on the ids that one update removes. It keeps updates small when a healed partition merges many ids into one set.
 _REMOVED_AT_ONCE_MAX: Final = 256
 
 
 def ids_key(key: EntryKey) -> EntryKey:
-    """Returns the key of the hidden entry that holds an entry's operation ids."""
+    """Returns the key of the hidden entry that holds a key's operation ids, which all its types share."""
     return EntryKey(key.system, f"{key.key}{IDS_MARK}", IDS_TYPE)
 
 

@@ -35,9 +35,9 @@ CHANGES_PER_COPY: Final = 128
 # Memory overhead of one change in addition to its payload: the delta, its context and store, and the tuple around them.
 _CHANGE_BYTES: Final = 650
 
-# Showing old values needs a copy of the entry's store. Stores up to _COPIED_FREELY_BYTES are always copied. Larger
-# copies are limited by a token bucket of _COPIED_PER_MS bytes per millisecond, which is less than 1 % of CPU time.
-# Without a copy, only the writing replica and the time of each change are recorded.
+# Showing old values needs a copy of the entry's store. No copy is made if the entry or the change exceeds
+# ENTRY_BYTES_SOFT. Copies above _COPIED_FREELY_BYTES are limited by a token bucket of _COPIED_PER_MS bytes per
+# millisecond, which is less than 1 % of CPU time. Without a copy, a change is recorded without its values.
 _COPIED_FREELY_BYTES: Final = 1_024
 _COPIED_PER_MS: Final = 1_000
 _CREDIT_MAX: Final = 1_000_000
@@ -60,7 +60,7 @@ class EntryChange(NamedTuple):
         replica_ids: the writers. There may be several if a repair delivered the change.
         cause: why this replica made the change; None if unknown, and for remote changes.
         is_known: whether `before` and `after` could be reconstructed.
-        before, after: the values; None if the entry was empty.
+        before, after: the values; None if the entry was empty, or if `is_known` is False.
     """
 
     at_ms: int
@@ -116,9 +116,10 @@ class RecentChanges:
     Attributes:
         is_on: whether changes are recorded. False while the write-ahead log is replayed at startup.
         at_ms: wall-clock time of the change that is being applied.
-        size_bytes: approximate size of each delta of the current change.
-        cause: the cause of the current change, in a format that the replica's owner defines. The code that sets it must
-            also reset it.
+        size_bytes: the size that is charged for each delta of the current change. For a received message it is an equal
+            share of the message. For a local update it is the estimated total of the operations checked so far.
+        cause: why the current change is made. The actor runtime sets it during a turn's update and resets it
+            afterwards. This module only stores it.
     """
 
     def __init__(self, bytes_max: int = CHANGES_BYTES_MAX) -> None:
@@ -134,7 +135,9 @@ class RecentChanges:
         self._credited_ms = 0
 
     def note(self, entry: Entry, known: CausalContext, first: Dot, delta: AnyDelta) -> None:
-        """Records a delta that is about to be joined into an entry. Complexity: O(1), amortised.
+        """Records a delta that is about to be joined into an entry. Companion entries are not recorded.
+
+        Complexity: O(1), or O(entry) if the change starts a new log with a copy of the store.
 
         Args:
             entry: the entry before the join.

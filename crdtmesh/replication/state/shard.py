@@ -24,8 +24,8 @@ These rules hold:
 - *An event is applied atomically.*
 
 Invariants: all live dots are in C, E is a subset of C, L is a subset of E, and every dot of C above L is in the index.
-All changes, including log replay, go through `update`, `apply_event`, `apply_states`, `take_over` or `put_back`. The
-module is long because these five methods maintain the invariants together, and no other code may change E, C or L.
+Once the checkpoint is loaded, all changes go through `update`, `update_all`, `apply_event`, `apply_states`,
+`take_over`, `put_back` or `trim`. The module is long because these methods maintain the invariants together.
 """
 
 from bisect import bisect_right

@@ -6,8 +6,8 @@ there are no voters, every peer that was linked since this process started is a 
 floor back. This costs only index space, which is bounded by `index_runs_max` and `index_age_ns`.
 
 A peer that lacks trimmed events gets a shard transfer (`transfer`), so a wrong floor costs bandwidth but never causes
-divergence. A voter that has never had a peer trims everything, because deleted and expired entries would otherwise stay
-in memory for an hour.
+divergence. A sole voter that has had no peer since its start trims everything, because deleted and expired entries
+would otherwise stay in memory for an hour.
 """
 
 from collections import deque
@@ -27,7 +27,7 @@ ShardName = tuple[str, int]
 
 
 class _Sample(NamedTuple):
-    """The events that a shard had applied at one time, and their number."""
+    """The dots that a shard had applied at one time, up to each replica's first gap. `events` counts all of them."""
 
     time_ns: int
     events: int
@@ -85,14 +85,15 @@ class Trimmer:
     def floor(self, shard: Shard) -> CausalContext:
         """Returns the events that all members (voters and linked peers) have applied, up to each replica's first gap.
 
-        The result is empty until every member has reported what it has applied.
+        The result is empty until every member has reported what it has applied. Without members it is also empty,
+        unless this node is the sole voter and has had no peer. Also drops the reports of former members.
         """
         members = self._members(shard.system)
         reports = self._reports.get((shard.system, shard.number), {})
         for gone in [peer for peer in reports if peer not in members]:
             del reports[gone]
         if not members and not self._seen and self._voters(shard.system):
-            # This node has never had a peer, so everything may be trimmed: a future peer needs the whole shard anyway.
+            # No peer was linked since the start, so trim everything. A future peer then gets a shard transfer.
             return prefixes(shard.applied)
         if not members or len(reports) < len(members):
             return CausalContext(shard.table)
@@ -109,7 +110,7 @@ class Trimmer:
     # --- trimming
 
     def tick(self, shards: Iterable[Shard], *, is_held: Callable[[Shard], bool], now_ns: int) -> list[Shard]:
-        """Trims old events from the shards' indexes, if `trim_interval_ns` has passed.
+        """Trims old events from the indexes with at least `trim_runs_min` ranges, if `trim_interval_ns` has passed.
 
         Args:
             shards: all shards of the replica.

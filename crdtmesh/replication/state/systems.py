@@ -58,7 +58,7 @@ class SystemSummary(NamedTuple):
 
 
 def co_located(key: str) -> str:
-    """Returns the part of a key that selects its shard: the text in its first braces, or else the whole key.
+    """Returns the part of a key that selects its shard: the text in its first braces, if any, or the whole key.
 
     A suffix after a zero byte is ignored, so that a hidden entry (such as an expiry time) is in the same shard as the
     entry that it belongs to.
@@ -219,7 +219,7 @@ class Systems:
         return found
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """Returns the number of applied events per replica id, over all systems. Complexity: O(shards x ids)."""
+        """Returns the number of applied dots per replica id, over all systems. Complexity: O(shards x ids)."""
         found: dict[bytes, int] = {}
         for name in self._systems:
             for shard in self._systems[name]:
@@ -275,7 +275,7 @@ class Systems:
                 yield EntryKey(system, *name)
 
     def keys_up_to(self, most: int, system: str, prefix: str, type_name: str) -> list[EntryKey] | None:
-        """Returns the sorted keys with a prefix, including those of empty entries.
+        """Returns the sorted keys with a prefix, including those of empty entries but not of internal entries.
 
         None if there are more than `most`.
         """
@@ -295,7 +295,7 @@ class Systems:
         return [] if shard is None else shard.entries.types_of(key)
 
     def digesting(self, system: str) -> Iterator[bytes]:
-        """Hashes all entries of a system in steps: yields empty bytes after each step, and finally the hash."""
+        """Hashes a system's non-empty entries in steps: yields empty bytes after each step, and finally the hash."""
         hashed = hashlib.blake2b(digest_size=DIGEST_BYTES)
         count = 0
         for shard in self._systems.get(system) or ():
