@@ -23,7 +23,8 @@ def keep(kept: Any, state: OpaqueState, most: int) -> list[Operation]:
     """Returns the operations that add a state to the map of saved states (`kept`), and retain the latest `most`."""
     numbers = _numbers(kept)
     put = Operation("put", (f"{_PREFIX}{max(numbers, default=0) + 1}", opaque.to_plain(state)))
-    return [put, *(Operation("remove", (f"{_PREFIX}{number}",)) for number in numbers[: len(numbers) + 1 - most])]
+    surplus = max(0, len(numbers) + 1 - most)
+    return [put, *(Operation("remove", (f"{_PREFIX}{number}",)) for number in numbers[:surplus])]
 
 
 def number_in(payload: bytes) -> int:

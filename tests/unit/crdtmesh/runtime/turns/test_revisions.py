@@ -177,6 +177,12 @@ def test_unrelated_map_contents_do_not_affect_revision_numbers(kept: Any) -> Non
     assert [Operation("put", ("revision 1", opaque.to_plain(state(1))))] == revisions.keep(kept, state(1), 2)
 
 
+@pytest.mark.parametrize(("count", "removed"), [(3, []), (4, []), (5, [1]), (7, [1, 2, 3])])
+def test_revisions_are_removed_only_beyond_the_limit(count, removed):
+    kept = {f"revision {number}": opaque.to_plain(state(number)) for number in range(1, count + 1)}
+    assert [Operation("remove", (f"revision {number}",)) for number in removed] == revisions.keep(kept, state(9), 5)[1:]
+
+
 @pytest.mark.parametrize("payload", [b"", b"-1", b"1.0", b"x", "٣".encode(), b"9" * 20])
 def test_invalid_number_matches_no_revision(payload: bytes) -> None:
     assert 0 == revisions.number_in(payload)
