@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from typing import Final
 
 from crdtmesh.engine.commit_tickets import Answer, CommitTickets, Ticket
@@ -164,10 +165,10 @@ class ReplicaRequests:
             LevelUnreached: some of the updates did not arrive in time.
         """
         tickets, now_ns = [], self._clock_ns()
-        for token in tokens:
-            with self._tickets.asking() as ticket:
-                self._replica.await_token(token, ticket=ticket, timeout_ns=timeout_ns, now_ns=now_ns)
-            tickets.append(ticket)
+        with ExitStack() as stack:  # an invalid token discards the tickets of the tokens before it too
+            for token in tokens:
+                tickets.append(stack.enter_context(self._tickets.asking()))
+                self._replica.await_token(token, ticket=tickets[-1], timeout_ns=timeout_ns, now_ns=now_ns)
         self._wake()
         await self._tickets.wait_for_all(tickets)
 

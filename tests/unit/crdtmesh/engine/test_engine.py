@@ -16,6 +16,7 @@ from crdtmesh.engine.ports import CommitLost
 from crdtmesh.engine.watch_streams import WatchEnded, WatchStream
 from crdtmesh.links import Channel
 from crdtmesh.persistence.base import Record
+from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.offloaded_updates import OffloadedUpdate
 from crdtmesh.replication.options import ReplicationOptions
@@ -431,3 +432,11 @@ async def test_draining_ends_subscriptions_after_their_last_message_and_refuses_
 async def test_a_bad_token_is_refused(bench: Bench) -> None:
     with pytest.raises(WatchRefused):
         watch(bench, "x")
+
+
+async def test_invalid_session_token_leaves_no_ticket_of_an_earlier_token(bench):
+    requests = bench.engine.requests
+    with pytest.raises(TokenInvalid):
+        await requests.await_tokens([bench.engine.replica.token(KEY), b"x"], timeout_ns=1)
+    await bench.engine.flushed()
+    assert {} == requests._tickets._waiting
