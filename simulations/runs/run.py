@@ -324,9 +324,10 @@ class Run:
         lost = max((node.replica.voter_list().lost for node in ready), key=len, default=frozenset())
         if not lost and ready:
             counted = [node for node in ready if node.replica.is_reconciled]
-            listed = (counted or ready)[0].replica.voter_list()
+            asked = (counted or ready)[0]
+            listed = asked.replica.voter_list()
             if sum(node.name in listed.voters for node in counted) < listed.majority:
-                lost = frozenset(listed.voters) - frozenset(self.cluster.names)
+                lost = asked.all_voters() - frozenset(self.cluster.names)
         place = next((node for node in ready if lost and node.name not in lost), None)
         if place is not None:
             self.trace.note("give_up_disks", place.name, ",".join(sorted(lost)))

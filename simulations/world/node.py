@@ -207,6 +207,10 @@ class SimulatedNode:
         """Removes another node from the voter lists if a majority agrees, as an operator would."""
         self.loop.create_task(self._remove(name))
 
+    def all_voters(self) -> frozenset[str]:
+        """Returns the voters of all systems, which the warning about absent voters considers."""
+        return frozenset(self._voters.everyone())
+
     def go_on_without(self, name: str) -> None:
         """Removes another node from the voter lists by force, without a majority."""
         self.loop.call_soon(self._voters.remove, name)
