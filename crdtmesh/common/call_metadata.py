@@ -1,4 +1,4 @@
-"""Metadata keys that a node or a host adds to a call. Pipes and forwards inherit them; effects do not."""
+"""Metadata keys that a node or a host adds to a call. `ONE_CALL` and `NOT_INHERITED` limit which calls inherit them."""
 
 from typing import Final
 
@@ -88,7 +88,7 @@ ONE_CALL: Final = frozenset(
         TICK_METADATA,
     }
 )
-"""The keys that apply to a single call."""
+"""The keys that apply to a single call. Pipes and forwards inherit them; effects do not."""
 
 NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_METADATA})
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""

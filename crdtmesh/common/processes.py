@@ -104,7 +104,10 @@ class Descendants:
             self._known_max = len(self._known) + _KNOWN_MAX
 
     def find(self) -> list[int]:
-        """Returns the ids of the running descendants. They stay included, even if they lose their parent."""
+        """Returns the ids of the running descendants, except for the resource tracker of `multiprocessing`.
+
+        They stay included, even if they lose their parent.
+        """
         running = {pid: status for pid in _pids() if pid not in self._excluded and (status := _status(pid))}
         found = [pid for pid, status in running.items() if self._matches(pid, *status)]
         by_parent: dict[int, list[int]] = {}

@@ -1,4 +1,4 @@
-"""Converts users' names and values for SQLite, and restricts queries to reading. Used by the mirror and by views."""
+"""Converts users' names and values for SQLite, and restricts queries to reading."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def entry_text(system: str, key: str) -> str:
 
 
 def visible_lines(text: str) -> str:
-    """Like `visible`, but keeps the line breaks of multi-line text, such as a traceback."""
+    """Like `visible`, but keeps the line breaks of multi-line text, such as a traceback. Tabs become spaces."""
     return "\n".join(map(visible, text.replace("\t", "    ").split("\n")))
 
 

@@ -32,10 +32,10 @@ class UnreadableText(ValueError):
 
 
 def saved_value(text: str) -> str:
-    """Returns an environment variable's value as a shell would have read it.
+    """Returns an environment variable's value without surrounding blanks, quotes, or a comment after the quotes.
 
-    A shell removes quotes, surrounding blanks and a trailing comment. `docker run --env-file` and Kubernetes' `envFrom`
-    keep them, along with the carriage return of a file saved on Windows, so a path would name a different file.
+    A shell removes these. `docker run --env-file` and Kubernetes' `envFrom` keep them, along with the carriage return
+    of a file saved on Windows, so a path would name a different file.
     """
     bare = text.removeprefix(MARK).strip()
     quoted = _QUOTED.fullmatch(bare)
@@ -62,7 +62,7 @@ def decode(data: bytes) -> str:
     """Decodes a file's bytes by its byte-order mark, and converts line endings to line feeds.
 
     Raises:
-        UnreadableText: the bytes are in another encoding.
+        UnreadableText: the bytes are in another encoding, or the text contains a zero character.
     """
     mark, encoding = next((each for each in _ENCODINGS if data.startswith(each[0])), (b"", "utf-8"))
     body = data[len(mark) :]

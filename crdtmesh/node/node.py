@@ -136,7 +136,10 @@ class Node:
             raise
 
     async def stopped(self) -> None:
-        """Waits until the node is asked to stop. The caller must already have printed that the node is ready."""
+        """Lets the actor host use standard output, and waits until the node is asked to stop.
+
+        The caller must already have printed that the node is ready.
+        """
         self._actors.announced()
         await self._stop_requested.wait()
 
@@ -173,7 +176,10 @@ class Node:
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
 
     async def drain(self) -> None:
-        """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`."""
+        """Lets running jobs finish, then refuses new calls and waits for those in flight; see `GracePeriod`.
+
+        Afterwards it transfers the rights of bounded counters to a peer, unless the node has failed.
+        """
         await self._server.set_serving(serving=False)
         if not self.failure:
             await self._grace.wait_for_jobs(self._engine)

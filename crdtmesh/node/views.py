@@ -71,7 +71,7 @@ def listeners(node: Listening, joining: Sequence[str]) -> list[str]:
 
 
 def own_ports(node: Listening) -> frozenset[int]:
-    """The TCP and UDP ports of a node."""
+    """Returns a node's gossip, link, gRPC and HTTP ports. The invitation port is not included."""
     addresses = node.gossip_address, node.link_address, node.grpc_address, node.http_address
     return frozenset(int(address.rpartition(":")[2]) for address in addresses)
 
@@ -91,7 +91,7 @@ def peer_views(replica: Replica, manager: LinkManager, membership: Membership) -
 
 
 def reached(engine: Engine, node: str) -> set[str]:
-    """Returns the voters that can confirm writes: this node and those with a link, regardless of their gossip state."""
+    """Returns the voters that are this node or have a link to it, regardless of their gossip state."""
     return {name for name in engine.replica.voter_list().voters if name == node or engine.runtime.reaches(name)}
 
 

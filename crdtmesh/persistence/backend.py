@@ -1,7 +1,7 @@
 """Backend protocol: what `ThreadedStore` needs from SQLite or from a database server.
 
 A backend holds three tables of rows and interprets none of them. Checksums, encryption, group commit and retries are
-done once, above it. After `open`, only the writer thread calls a backend, except for `snapshot`.
+done once, above it. Once the writer thread runs, other threads call only `snapshot`.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -104,7 +104,7 @@ class Backend(Protocol):
         ...
 
     def count_outside(self, checksums: Checksums) -> int:
-        """Counts the rows to re-encrypt: those whose checksum column, which names a row's key, is outside the range."""
+        """Counts the rows to re-encrypt: those whose checksum, which names the encryption key, is outside the range."""
         ...
 
     def rows_outside(self, table: Table, checksums: Checksums, after: Any) -> list[Row]:

@@ -133,7 +133,7 @@ class Store(Protocol):
         """Locks the store, and checks that it belongs to this node.
 
         Raises:
-            StoreInUse, StoreForeign, StoreTooNew: the store was rejected and is unchanged.
+            StoreRefused: the store was rejected and is unchanged; the subclass says why.
             CorruptRecord: it is not a store, or is damaged; nothing was changed.
         """
         ...
@@ -155,7 +155,7 @@ class Store(Protocol):
         ...
 
     def close(self) -> None:
-        """Writes what is queued, then releases the directory."""
+        """Writes what is queued, then releases the store."""
         ...
 
 
@@ -171,7 +171,7 @@ class StoreImage:
     log: list[bytes] = field(default_factory=list)
 
     def apply(self, records: Iterable[Record]) -> None:
-        """Applies one commit group. Complexity: O(records), and O(log) when it trims."""
+        """Applies one commit group. Complexity: O(records), plus O(rows in the log) when it trims."""
         length = len(self.log)
         for record in records:
             if isinstance(record, LogRecord):

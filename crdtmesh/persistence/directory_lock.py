@@ -64,7 +64,7 @@ def lock(directory: Path, *, patience_s: float = 0.0) -> DirectoryLock:
 
 
 def _take(descriptor: int, *, patience_s: float) -> None:
-    """Locks an open file or directory, waiting for up to `patience_s`.
+    """Locks an open file or directory, waiting for up to `patience_s`. Takes no lock if the file system has none.
 
     Raises:
         BlockingIOError: another process holds the lock.

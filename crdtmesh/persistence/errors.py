@@ -4,7 +4,7 @@ MeshError
 └── StorageError           carries `outcome`
     ├── StoreRefused       this node can't use the store; nothing in it was touched
     │   ├── StoreInUse         another process holds its lock or its lease
-    │   ├── StoreForeign       it belongs to another node or another cluster
+    │   ├── StoreForeign       it belongs to another node or another cluster, or is missing
     │   ├── StoreTooNew        a newer version wrote it
     │   ├── StoreTooOld        it predates the first release
     │   ├── StoreUnusable      the disk or the database did not let it be opened
@@ -30,27 +30,27 @@ class StorageError(MeshError):
 
 
 class StoreRefused(StorageError):
-    """The data directory can't be used by this node; nothing in it was touched."""
+    """The store can't be used by this node; nothing in it was touched."""
 
 
 class StoreInUse(StoreRefused):
-    """Another process, or another store of this process, holds the directory's lock."""
+    """Another process, or another store of this process, holds the directory's lock or the store's lease."""
 
 
 class StoreForeign(StoreRefused):
-    """The directory belongs to another node or another cluster."""
+    """The store belongs to another node or another cluster, or the store or backup to be read does not exist."""
 
 
 class StoreTooNew(StoreRefused):
-    """The directory has a format that only a newer version understands."""
+    """The store has a format that only a newer version understands."""
 
 
 class StoreTooOld(StoreRefused):
-    """The directory has a format from before the first release, which is no longer supported."""
+    """The store has a format from before the first release, which is no longer supported."""
 
 
 class StoreUnusable(StoreRefused):
-    """The store could not be opened: the disk is full, read-only or broken, or the files belong to another user."""
+    """The store could not be opened: the disk or the database fails, access is denied, or a driver is missing."""
 
 
 class StoreKeyMissing(StoreRefused):

@@ -1,4 +1,4 @@
-"""In-memory store: for tests, for nodes without a disk, and as the reference implementation of the protocol."""
+"""In-memory store: for tests, and as the reference implementation of the protocol."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -60,7 +60,7 @@ class MemoryStore:
 
 
 def check_meta(meta: StoreMeta | None, *, node: str, cluster: str, where: str) -> None:
-    """Refuses a store of another format, of another node or of another cluster.
+    """Refuses a store of an unsupported format, of another node or of another cluster.
 
     Raises:
         StoreTooNew, StoreTooOld, StoreForeign: nothing was changed.
@@ -79,7 +79,7 @@ def check_meta(meta: StoreMeta | None, *, node: str, cluster: str, where: str) -
 
 
 def check_format(meta: StoreMeta, *, where: str) -> None:
-    """Refuses a store of another format.
+    """Refuses a store of an unsupported format.
 
     Raises:
         StoreTooNew, StoreTooOld: nothing was changed.

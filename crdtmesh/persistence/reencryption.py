@@ -18,7 +18,10 @@ from crdtmesh.persistence.backend import TABLES, Backend, Transaction, before_fi
 from crdtmesh.persistence.row_codec import RowCodec
 
 ERASE_RETRY_S: Final = 10.0
-"""Erasing fails while a backup reads the store or the disk is too full, and blocks writes during each attempt."""
+"""Pause between attempts to erase the free space. It is long, because each attempt blocks writes.
+
+Erasing fails while a backup reads the store, or if the disk is too full.
+"""
 
 
 class Reencryption:
@@ -43,7 +46,10 @@ class Reencryption:
         self.due_s = 0.0
 
     def next_transaction(self) -> Transaction | None:
-        """Returns the next re-encrypted rows to commit, or at the end the key list without old keys; otherwise None.
+        """Returns a transaction with the next re-encrypted rows.
+
+        If no rows are left, it erases the free space, and returns a transaction that removes the old keys from the key
+        list. Returns None if erasing fails.
 
         Raises:
             StoreUnreachable: the call may be repeated.

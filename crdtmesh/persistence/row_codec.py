@@ -81,7 +81,7 @@ class RowCodec:
         self._rows_left = 0
 
     def admit(self, encryption: str, where: str) -> None:
-        """Checks that the keys can read a store with this `StoreMeta.encryption`.
+        """Checks that the keys can read a store with this `StoreMeta.encryption`. Sets whether plain rows are valid.
 
         Raises:
             StoreKeyMissing: a key is missing.

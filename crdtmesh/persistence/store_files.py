@@ -100,7 +100,7 @@ def new_disk_id() -> str:
 
 
 def disk_id_of(connection: sqlite3.Connection) -> str:
-    """Returns a store's disk id. An older store without an id gets one at its next start, unless the disk is full."""
+    """Returns a store's disk id. Writes a new id into an older store without one; returns "" if that fails."""
     found = connection.execute("SELECT value FROM meta WHERE name = ?", (_DISK_ID,)).fetchone()
     if found is not None:
         return str(found[0])

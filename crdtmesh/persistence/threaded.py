@@ -198,7 +198,10 @@ class ThreadedStore:
         self._queue.put(_Job(None, (), keys=keys))
 
     def close(self) -> None:
-        """Commits what is queued, ends the thread and releases the store; closing twice is harmless."""
+        """Commits what is queued, ends the thread and releases the store; closing twice is harmless.
+
+        If the database is silent for `CLOSE_PATIENCE_S`, it sets `failure` and returns without waiting further.
+        """
         self._is_open = False
         thread, self._thread = self._thread, None
         if thread is None:

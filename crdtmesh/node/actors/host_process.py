@@ -79,7 +79,7 @@ class HostProcess:
         self._is_tried = asyncio.Event()
 
     def start(self) -> None:
-        """Starts the child, and restarts it whenever it exits."""
+        """Starts the child, and restarts it whenever it exits, unless `on_refused` is called."""
         self._task = asyncio.create_task(self._supervise(), name="host-process")
 
     async def tried(self) -> None:

@@ -20,8 +20,8 @@ _LOG: Final = logging.getLogger(__name__)
 TIMEOUT_S: Final = 20.0
 """How long a node waits for the import of its own actors, and again for their registration, before it goes on.
 
-The wait must end, because another node may have a conflicting definition of an actor and only stop once this node is
-ready.
+If the import times out, the node does not wait for the registration. The wait must end, because another node may have a
+conflicting definition of an actor and only stop once this node is ready.
 """
 
 
@@ -115,7 +115,7 @@ class OwnActors:
         self._changed.set()
 
     def hurry(self) -> None:
-        """Gives the child no further time for its turns."""
+        """Ends the child's drain timeout, so that `stop` gives the child only `STOP_TIMEOUT_S_MIN`."""
         self._stopping_s = -math.inf
 
     async def stop(self) -> None:

@@ -53,7 +53,10 @@ def back_up(directory: Path, file: Path, *, keys: StorageKeys | None = None) -> 
     Raises:
         StoreExists: there is a file of this name.
         StoreKeyMissing: the store is encrypted with another key.
-        CorruptRecord: the directory holds no store, or lacks written records; no backup was made.
+        StoreForeign: the directory holds no store.
+        StoreTooNew, StoreTooOld: the store has an unsupported format.
+        StoreInUse: its node started during the backup.
+        CorruptRecord: the store is damaged, or lacks written records; no backup was made.
         OSError: the file can't be written.
     """
     path = directory / DATABASE_NAME
@@ -66,7 +69,10 @@ def back_up(directory: Path, file: Path, *, keys: StorageKeys | None = None) -> 
 
 
 def back_up_database(options: SqlOptions, file: Path) -> Copied:
-    """Writes a backup of a node's store in a database, whether the node runs or not; raises as `back_up` does."""
+    """Writes a backup of a node's store in a database, whether the node runs or not.
+
+    Raises as `back_up` and `database_source` do.
+    """
     with database_source(options) as (source, is_released):
         return _write_backup(source, file, options.keys, None if is_released else {})
 
@@ -109,7 +115,7 @@ def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: Stora
     Raises:
         StoreExists: the directory is not empty.
         StoreInUse: a node uses the directory, or it is being restored.
-        StoreForeign: the backup belongs to another cluster.
+        StoreForeign: the file does not exist, or the backup belongs to another cluster.
         StoreTooNew, StoreKeyMissing: the backup can't be read by this version, or with these keys.
         CorruptRecord: the file is not a backup, or is damaged. In all these cases nothing was changed.
         OSError: the file can't be read, or the directory can't be written.

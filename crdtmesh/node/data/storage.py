@@ -128,8 +128,8 @@ class NodeStorage:
     def load(self, replica: Replica) -> None:
         """Loads the store into an empty replica.
 
-        Then moves the node's auxiliary files between the data directory and the store, if this kind of store keeps them
-        in the other place.
+        Then moves the node's auxiliary files to where they belong: into the store if it is a database or encrypted, and
+        otherwise into the data directory.
         """
         replica.load(self.store.load(), disk_id=self.store.disk_id)
         self._replica = replica

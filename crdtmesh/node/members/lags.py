@@ -3,8 +3,8 @@
     here        north: 12, south: 7        applied events, by the run that created them
     at a peer   north: 10, south: 7        it lacks 2, since this node first had more than 10 from north
 
-Peers are polled with a gossip query, and only while `status` or the metrics are read. Nodes of older releases do not
-respond, so their lag is unknown.
+Peers are polled with a gossip query, and only while `status` or the metrics are read, or while a stopping node waits
+for a peer to catch up. Nodes of older releases do not respond, so their lag is unknown.
 
 The last response of a dead peer may be much older than the last contact with it. It may have received every event that
 this node had at that contact, so its reported lag is a lower bound:

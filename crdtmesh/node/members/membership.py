@@ -239,7 +239,7 @@ class Membership:
         }
 
     def lags(self) -> list[PeerLag]:
-        """Returns the lag of each other node whose lag is known and that has not left."""
+        """Returns the lag of each other node whose lag is known and that has not left. May start a background poll."""
         others = [member for member in self._agent.members() if member.name != self._config.name]
         peers = {member.name for member in others if member.state is not gossip.MemberState.LEFT}
         dead = {member.name for member in others if member.state is gossip.MemberState.DEAD}

@@ -1,8 +1,8 @@
 """Requests for bounded-counter rights: a node that lacks rights for an update asks the other nodes for some.
 
 The request is a replicated entry of `_mesh`, so it needs no direct link. Each node that holds rights of the counter
-transfers half of them. For example, node a holds all rights to a stock of 10. `decrement 1` at node b is rejected, a
-transfers 5, and the next attempt at b succeeds.
+transfers half of them, rounded up. For example, n0 holds all rights to a stock of 10. `decrement 1` at n1 is rejected,
+n0 transfers 5, and the next attempt at n1 succeeds.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class RightsRequests:
         self._count = 0
 
     def ask(self, key: EntryKey) -> None:
-        """Requests rights for a counter whose update was rejected for lack of them."""
+        """Requests rights for a counter whose update was rejected for lack of them, at most once per `PAUSE_S`."""
         self._own.want()
         now_s = time.monotonic()
         if now_s - self._asked.get(key, -PAUSE_S) < PAUSE_S:

@@ -1,4 +1,7 @@
-"""Access control of the gRPC and HTTP endpoints: open on loopback, else TLS with a token or a client certificate."""
+"""Access control of the gRPC and HTTP endpoints.
+
+They are open on loopback or with `--insecure`. Otherwise they use TLS, with a token or a client certificate.
+"""
 
 from __future__ import annotations
 

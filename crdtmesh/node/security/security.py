@@ -1,7 +1,8 @@
 """Credentials of a running node: its certificate, the gossip keys and the cluster secret.
 
-This module selects the files, refuses to start on a non-loopback address without them, reloads them when they change,
-and warns a month before a certificate expires. `links.tls` and the gossip layer apply them on the wire.
+This module selects the files, refuses to start on a non-loopback address without a certificate and keys, and warns a
+month before a certificate expires. It reloads changed files, except for the cluster secret. `links.tls` and the gossip
+layer apply the credentials on the wire.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class _Files:
         )
 
     def state(self) -> list[tuple[int, int, int] | None]:
-        """Returns a value that changes whenever one of the files is replaced."""
+        """Returns a value that changes whenever one of the files, other than the cluster secret, is replaced."""
         return [_state(path) for path in (self.authority, self.certificate, self.certificate_key, self.gossip_keys)]
 
 
@@ -171,7 +172,7 @@ class NodeSecurity:
     async def start(
         self, gossip_address: Callable[[], str], is_member: Callable[[str], bool], *, trust_changed: Callable[[], None]
     ) -> None:
-        """Starts watching the files, and opens the invitation port if this machine has the CA's key.
+        """Starts watching the files, and opens the invitation port if the node has TLS links and the CA's key.
 
         Args:
             gossip_address: returns the current HOST:PORT that new nodes should contact.
@@ -228,7 +229,7 @@ class NodeSecurity:
         return self.endpoints.access
 
     async def watch(self) -> None:
-        """Reads files again when they have changed, until it is cancelled."""
+        """Reloads changed files and rechecks the access of open streams, until it is cancelled."""
         while True:
             await asyncio.sleep(WATCH_INTERVAL_S)
             with contextlib.suppress(OSError):  # too many open files; the next check retries

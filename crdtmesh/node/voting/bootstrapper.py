@@ -154,7 +154,7 @@ class Bootstrapper:
         return self.status.capabilities()
 
     def meets(self, peer: str, capabilities: Sequence[str]) -> str:
-        """Handles the bootstrap status in a peer's handshake.
+        """Records the bootstrap status in a peer's handshake, or starts to yield to the peer's mesh.
 
         Returns the reason to reject the link, or "" to accept it.
         """

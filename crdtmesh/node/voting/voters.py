@@ -99,7 +99,10 @@ class Voters:
             self._follow()
 
     def caught_up(self, system: str) -> None:
-        """Adds this node to a system's voter list after it has caught up, unless it is a non-voter or is leaving."""
+        """Adds this node to a system's voter list after it has caught up, unless it is a non-voter or is leaving.
+
+        Does nothing while the mesh has no known voters, unless `expected_nodes` requires a majority of several nodes.
+        """
         mesh = self._replica.voter_list()
         if not mesh.voters and mesh.majority == 1:
             return

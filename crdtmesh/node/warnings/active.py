@@ -31,7 +31,10 @@ class RecentWarnings:
         self._noted: dict[str, tuple[str, float]] = {}
 
     def note(self, about: str, text: str, *, now_s: float) -> None:
-        """Records a warning about a node or an address. It replaces an earlier warning about the same subject."""
+        """Records a warning about a node or an address. It replaces an earlier warning about the same subject.
+
+        A warning about a new subject is dropped while `WARNINGS_MAX` warnings are shown.
+        """
         if about not in self._noted and len(self._noted) >= WARNINGS_MAX:
             self._noted = {about: noted for about, noted in self._noted.items() if noted[1] > now_s - self._shown_s}
         if about in self._noted or len(self._noted) < WARNINGS_MAX:

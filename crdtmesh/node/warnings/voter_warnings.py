@@ -43,7 +43,7 @@ def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collec
 
     Args:
         node: this node's name. Its own problems are reported by other warnings.
-        present: members that are nodes of this mesh, including this node.
+        present: this node, and the live nodes of this mesh that have a link to it.
         voters: names of all voters, including those that are gone.
     """
     unable = _sorted_out(present, voters)

@@ -15,10 +15,10 @@ Statement = tuple[str, Sequence[Any]]
 CONNECT_TIMEOUT_S: Final = 5
 
 IDLE_TIMEOUT_S: Final = 10
-"""The server ends a writer's transaction after this long, so that a frozen process does not keep its row locked."""
+"""The server ends a writer's transaction that is idle this long, so that a frozen process keeps no row locked."""
 
 REPLY_TIMEOUT_S: Final = 60
-"""A server that is silent for this long counts as unreachable."""
+"""A call to MariaDB fails if the server is silent for this long. Calls to PostgreSQL have only TCP's timeouts."""
 
 
 class Connection(Protocol):

@@ -13,6 +13,7 @@ def connect(url: DatabaseUrl, password: str) -> Connection:
     Raises:
         StoreUnusable: the driver is not installed.
         StoreUnreachable: the connection failed.
+        StoreFailed: the server is not supported, such as MySQL.
     """
     try:
         if url.kind == "postgresql":

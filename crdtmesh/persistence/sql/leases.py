@@ -29,7 +29,7 @@ class LeaseTimes:
     Attributes:
         renewal_s: the interval at which an idle holder renews its lease.
         watch_s: how long a starting process must see no renewal before it takes a held store.
-        expiry_s: how old the last renewal must be before a node with another name claims the store.
+        expiry_s: how old the last renewal must be before a node of the pool claims a held store.
     """
 
     renewal_s: float = 0.5
@@ -98,7 +98,7 @@ def create(connection: Connection, meta: StoreMeta, *, pool: str, holder: str) -
 
 
 def take(connection: Connection, row: StoreRow, *, pool: str, holder: str, is_set_back: bool) -> StoreRow | None:
-    """Takes a store, unless its row has changed since it was read. Returns the new row.
+    """Takes a store and returns its new row. Returns None if the row has changed since it was read.
 
     A store that was set back gets a new disk id, because session tokens rely on a disk never losing events.
     """
@@ -137,9 +137,9 @@ def await_named(connection: Connection, cluster: str, node: str, times: LeaseTim
 def await_claimable(connection: Connection, cluster: str, pool: str, node: str, times: LeaseTimes) -> StoreRow | None:
     """Returns the store of a pool that a starting node should claim; None if live processes hold all of them.
 
-    It waits until every held store has either been renewed or has expired. A pod that replaces a killed pod would
-    otherwise begin a new store, and leave a voter behind that never returns. Stores of voters are claimed before stores
-    whose node has left.
+    A free store of a voter is claimed first. Until there is such a store, it waits for every held store to be renewed
+    or to expire. A pod that replaces a killed pod would otherwise begin a new store, and leave a voter behind that
+    never returns.
     """
     first_seen: dict[int, tuple[StoreRow, float]] = {}
     while True:

@@ -4,7 +4,8 @@ Every transaction begins with the fence of `leases`, which also counts the commi
 store's row says why:
 
     our token, one commit more    the reply to our last attempt was lost; the commit is not repeated
-    fewer commits, or no row      the database was set back, by a restore or an asynchronous failover
+    no row                        the store was deleted or replaced
+    fewer commits                 the database was set back, by a restore or an asynchronous failover
     another token                 another process has taken the store
 
 A store that was set back may have lost promises that its node made as a voter. It is marked, and the next start treats
@@ -70,7 +71,7 @@ class SqlOptions:
     times: LeaseTimes = field(default_factory=LeaseTimes)
 
     def connect(self) -> Connection:
-        """Opens a connection; raises as `connection.connect` does."""
+        """Opens a connection; raises as `drivers.connect` does."""
         return connect(self.url, self.url.password if self.password is None else self.password())
 
 

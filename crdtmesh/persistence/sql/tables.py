@@ -107,7 +107,7 @@ class StoreRows:
         return rows
 
     def count_outside(self, checksums: Checksums) -> int:
-        """Counts the rows to re-encrypt: those whose checksum column, which names a row's key, is outside the range."""
+        """Counts the rows to re-encrypt: those whose checksum, which names the encryption key, is outside the range."""
         sql = "SELECT count(*) FROM crdtmesh_{} WHERE store = %s AND part = 0 AND checksum NOT BETWEEN %s AND %s"
         return sum(self._connection.query(sql.format(table), (self._store, *checksums))[0][0] for table in TABLES)
 
