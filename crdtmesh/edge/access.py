@@ -233,7 +233,7 @@ class Access:
         self._tokens = tokens
         self._rate_max = rate_max
         self._budgets: dict[Principal, _Budget] = {}
-        # For each open stream, the function that ends it and its caller.
+        # The caller of each open stream, by the function that ends the stream.
         self._streams: dict[Callable[[], object], Principal] = {}
         self._wall_s = wall_s
         self._clock_s = clock_s
@@ -286,7 +286,7 @@ class Access:
         _CURRENT.set(principal)
 
     def lets(self, method: str) -> bool:
-        """Whether the current caller may make one more request to a method. If not, `enter` gives the reason."""
+        """Counts a request toward the caller's rate, and returns whether it is allowed. If not, `enter` says why."""
         principal = current()
         return principal is LOCAL or (
             principal.role in METHODS.get(method, _OPERATORS) and self._is_affordable(principal)
@@ -303,12 +303,12 @@ class Access:
 
     @property
     def limits_calls(self) -> bool:
-        """Whether `check_call` could refuse anything."""
+        """Whether there are policies, or the TCP ports require credentials."""
         return bool(self.policies) or not self.is_open
 
     @contextmanager
     def lasting(self, end: Callable[[], object]) -> Iterator[None]:
-        """Registers a stream for the duration of the block. `recheck` calls `end` if its token becomes invalid."""
+        """Registers a stream for the duration of the block. `recheck` calls `end` once the token is invalid."""
         self._streams[end] = current()
         try:
             yield
@@ -333,7 +333,7 @@ class Access:
         caller: ActorAddress | None,
         template_of: Callable[[ActorAddress], str] = _no_template,
     ) -> Refusal | None:
-        """Returns why the current caller may not make a call, or None if it may.
+        """Counts a call toward the current caller's rate. Returns why the call is refused, or None if it is allowed.
 
         Args:
             caller: the calling actor, if there is one; see `spoken_for`.
@@ -373,7 +373,7 @@ class Access:
         budget = self._budgets.get(principal)
         if budget is None:
             if len(self._budgets) >= BUDGETS_MAX:
-                self._budgets.clear()  # only certificate holders can be this many; all rate limits restart
+                self._budgets.clear()  # needs many certificates or tickets; all rate limits restart
             budget = self._budgets[principal] = _Budget(now_s, self._rate_max)
         return budget.spend(now_s, self._rate_max)
 

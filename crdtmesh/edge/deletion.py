@@ -88,7 +88,7 @@ class Removal:
         return found
 
     async def _remove(self, keys: Iterable[EntryKey]) -> bool | CallFailure:
-        """Removes entries one after the other. Returns True if one of them existed."""
+        """Removes entries one after the other. Returns whether any of them existed, or the first failure."""
         found = False
         for key in keys:
             removal = removal_of(key.type_name)

@@ -141,6 +141,7 @@ class Policies:
 
         Raises:
             ConfigError: a file is unreadable or invalid, or has a name such as `x.policy.txt` that would be ignored.
+                Also raised for more than `POLICIES_MAX` files.
         """
         paths = sorted(folder.glob(f"*{_ENDING}"))
         for path in folder.iterdir() if folder.is_dir() else ():
@@ -167,7 +168,7 @@ class Policies:
 
 
 def describe(attempt: Attempt) -> Mapping[str, str]:
-    """Returns the fields of an attempt for the audit log, each truncated to 64 characters."""
+    """Returns the non-empty fields of an attempt for the audit log, each truncated to 64 characters."""
     return {key: value[:64] for key, value in attempt._asdict().items() if value}
 
 

@@ -20,7 +20,7 @@ _FOREVER_MS: Final = 100 * 366 * DAY_MS
 
 
 def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
-    """Applies Spawn's projection settings to a definition, which makes the actor a projection or a source."""
+    """Returns the definition as a projection or as a source if Spawn's settings make it one, or else unchanged."""
     projection = settings.projection_settings
     if definition.kind is Kind.PROJECTION and projection.subjects:
         routes: dict[str, dict[str, str]] = {}

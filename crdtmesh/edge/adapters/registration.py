@@ -57,7 +57,7 @@ def definitions_from(request: protocol_pb2.RegistrationRequest) -> list[ActorDef
     """Reads the definitions of a registration.
 
     Raises:
-        RegistrationRefused: there are too many, or one has a kind that doesn't exist.
+        RegistrationRefused: there are too many, or one has an invalid kind, tag or channel.
     """
     system = request.actor_system.name
     actors = request.actor_system.registry.actors

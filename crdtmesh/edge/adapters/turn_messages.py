@@ -95,8 +95,8 @@ def decode_answer(
         The type URL and bytes of the reply, and the turn's operations or effects.
 
     Raises:
-        BadAnswer: the response is unparsable, names another actor, or lacks `updated_context`. SDKs omit that field if
-            they have no such actor or action, or if the handler failed.
+        BadAnswer: the response is unparsable, names another actor, has too many effects, or lacks `updated_context`.
+            SDKs omit that field if they have no such actor or action, or if the handler failed.
     """
     answer = protocol_pb2.ActorInvocationResponse()
     try:
@@ -171,7 +171,7 @@ def _opaque(context: protocol_pb2.Context) -> OpaqueState:
 def _operations(
     context: protocol_pb2.Context, actor: ActorAddress, state: StateUpdate | None
 ) -> tuple[Operation, ...] | InvalidOperation:
-    """Returns the operations on a replicated state in a response; none if the host returned the state unchanged."""
+    """Returns a response's operations on a replicated state (none if it is unchanged), or why they are invalid."""
     type_url, data = context.state.type_url, context.state.value
     if not type_url or state is None:
         return ()

@@ -93,13 +93,16 @@ class ContractCall:
         self.instance = ""
 
     async def begin(self) -> None:
-        """Sends the response headers on the first call. Headers that are set later are not sent."""
+        """Sends the response headers. Only the first `begin` has an effect, so later headers are not sent."""
         send, self._send = self._send, None
         if send is not None and self.headers:
             await send(self.headers)
 
     def item(self, answer: Answer) -> actors_pb2.StreamItem | None:
-        """Parses a `StreamItem` and records its headers and trailers. Returns None for any other answer."""
+        """Parses a `StreamItem` and records its headers and trailers. Returns None for any other answer.
+
+        If a header or a trailer is invalid, the returned item has only the status INTERNAL.
+        """
         if answer.type_url != _ITEM:
             return None
         item = actors_pb2.StreamItem.FromString(answer.value)

@@ -16,7 +16,9 @@ _BOOLEANS: Final = {"true": True, "t": True, "1": True, "false": False, "f": Fal
 
 
 def put_text(document: dict[str, Any], kind: Descriptor, path: str, text: str) -> None:
-    """Sets the field at a dotted path in a JSON document from its text. Unknown fields are ignored.
+    """Sets the field at a dotted path in a JSON document from its text, or appends to it if it is repeated.
+
+    Unknown fields are ignored.
 
     Raises:
         ValueError: the text is not a valid value for the field.

@@ -35,7 +35,7 @@ class Served(Protocol):
     def answers(
         self, method: MethodDescriptor, requests: AsyncIterator[Message], call: ContractCall, timeout_ms: Any
     ) -> AsyncGenerator[Answer, None]:
-        """Yields the answers of a streaming call. There is only one unless the method is server-streaming."""
+        """Yields the answers of a streaming call. There is at most one unless the method is server-streaming."""
 
     def output(self, method: MethodDescriptor, answer: Answer) -> bytes | CallFailure:
         """Serializes an answer as the method's output type, or returns the failure."""

@@ -1,4 +1,4 @@
-"""OpenAPI document of users' `.proto` services: every way to call them by HTTP with JSON. No I/O."""
+"""OpenAPI document of users' `.proto` services: their HTTP bindings, and unary Connect calls with JSON. No I/O."""
 
 from __future__ import annotations
 

@@ -2,7 +2,8 @@
 
 Each answer is fetched by an ordinary call to the actor. A stream is therefore forwarded between nodes like any call,
 the reader's pace limits the actor (backpressure), and a step's changes are on disk before its answer is sent. While
-answers arrive quickly, up to `AHEAD_MAX` calls are in flight. If a call returns several answers, only one is.
+answers arrive quickly, up to `AHEAD_MAX` calls are in flight. Only one call is in flight if the action
+returns several answers per call, or consumes the stream of requests.
 
 An action that consumes the stream of requests gets each request when it asks for it. Any other action is called once
 per request, in order.

@@ -32,13 +32,13 @@ class DocumentAuthorizer:
                 self._foreign = "Origin" if "Origin" in request.headers else "Host"
 
     def admit(self, name: Name, shown: str = "") -> bool:
-        """Checks that the caller may open a document. Returns True if it may also write.
+        """Identifies the caller, and checks that it may open a document. Returns True if it may also write.
 
         Args:
             shown: a ticket or a token; if empty, the credentials of the HTTP request are used.
 
         Raises:
-            Forbidden: the caller may not open the document.
+            Forbidden: the name is invalid, or the caller may not open the document.
         """
         if not (name.system and name.key) or SEPARATOR in name.key or len(name.key.encode()) > KEY_BYTES_MAX:
             raise Forbidden(f"a document is called SYSTEM/ROOM, got {'/'.join(name)[:64]!r}")

@@ -64,6 +64,7 @@ class Documents:
 
         Raises:
             NotOpened: too many documents are open, or this one cannot be read.
+            ImportError: the Yjs library is not installed.
         """
         self._listen()
         document = self._open.get(name)

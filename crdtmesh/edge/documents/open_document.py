@@ -71,7 +71,7 @@ class OpenDocument:
         batcher: schedules the writes of all documents together.
         level: how many nodes must have a change before it is reported as saved.
         is_reached: returns whether another node is reachable.
-        on_idle: called when the last participant has left and everything is saved.
+        on_idle: called when the last participant has left and all changes are on disk, or when the document fails.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class OpenDocument:
         """Waits until the copy has all changes that this node has.
 
         Raises:
-            WatchEnded, WatchRefused: the document can't be read.
+            WatchEnded, WatchRefused, MeshError: the document can't be read.
         """
         await asyncio.shield(self._is_read)
 
@@ -195,7 +195,7 @@ class OpenDocument:
         participant.send(*map(messages.change, parts), messages.answer(last))
 
     def drop(self, participant: Participant, update: bytes) -> None:
-        """Discards an update from a read-only editor, and reports whether the document already contains it.
+        """Discards a read-only editor's update. A Hocuspocus provider is told whether the document already has it.
 
         Raises:
             CodecError: the bytes are not a valid update.

@@ -35,7 +35,7 @@ class Parts:
         self._whole: list[bytes] = []
 
     async def missing(self, copy: Document, state_vector: bytes) -> list[bytes]:
-        """Returns the updates that a document with this state vector lacks. O(their size), in a thread."""
+        """Returns the updates that a document with this state vector lacks. O(their size); splits in a thread."""
         if state_vector != _NOTHING:
             return await asyncio.to_thread(split, copy.missing(state_vector), PART_BYTES_MAX)
         since = copy.missing(self._state_vector) if copy is self._copy else None

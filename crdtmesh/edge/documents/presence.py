@@ -35,11 +35,11 @@ RENEWAL_NS: Final = 12_000_000_000
 # gone everywhere within 30 s.
 SILENCE_NS_MAX: Final = 27_000_000_000
 
-# How long a client that has left is remembered. This is longer than any echo is in flight.
+# How long a client that has left is remembered, from its last change or renewal. No echo is in flight that long.
 REMEMBERED_NS: Final = 60_000_000_000
 
 CLIENTS_MAX: Final = 1_000
-"""The limit of client ids in one document, including clients that left within the last minute."""
+"""The limit of client ids in one document, including clients that have left but are still remembered."""
 
 OWN_CLIENTS_MAX: Final = 64
 """The limit of client ids on one connection. An editor has one; a server that relays for its users has several."""
@@ -71,7 +71,7 @@ class _Client:
 
     @property
     def is_behind(self) -> bool:
-        """Whether this node's renewals have advanced the state's clock beyond the clock that the client last sent."""
+        """Whether this is a connection's own provider, and the state's clock is above any that it sent or was sent."""
         return self.is_itself and max(self.heard, self.offered) < self.state.clock
 
 

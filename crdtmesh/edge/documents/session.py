@@ -39,7 +39,7 @@ class EditorSession:
     """The documents that one connection has open.
 
     Attributes:
-        is_unauthenticated: the editor has not identified itself yet.
+        is_unauthenticated: the editor has not tried to open a document yet.
     """
 
     def __init__(

@@ -251,7 +251,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
     async def Job(  # noqa: N802
         self, request: actors_pb2.JobRequest, context: Context
     ) -> actors_pb2.JobState:
-        """Returns the state of a job."""
+        """Returns the state of a job, after cancelling it or waiting for it if the request says so."""
         return await job_state(self._engine, self._pending, self._access, request)
 
     async def Calls(  # noqa: N802

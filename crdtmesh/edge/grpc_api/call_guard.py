@@ -1,8 +1,8 @@
 """Guards incoming gRPC calls: rejects unauthorized callers and unparsable messages.
 
-An unparsable message ends its call as a client error, and is counted. By itself, gRPC would report a server error with
-an unknown outcome, and log a traceback each time. Connections that are not HTTP/2 and messages above the size limit are
-refused inside gRPC, and are not counted here.
+An unparsable message ends its call as a client error. By itself, gRPC would report a server error with an unknown
+outcome, and log a traceback each time. Only unparsable single requests are counted here; a stream of requests is left
+to its servicer. Connections that are not HTTP/2 and messages above the size limit are refused inside gRPC.
 """
 
 from __future__ import annotations

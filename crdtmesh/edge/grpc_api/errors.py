@@ -1,7 +1,7 @@
 """gRPC errors: the status and the trailing metadata of a failed call.
 
-Methods with Spawn's messages report a failure in Spawn's status field, and all others in the gRPC status. In both cases
-the trailers have the error code and the outcome.
+Unary methods with Spawn's messages report a failure in Spawn's status field, and all others in the gRPC status. In both
+cases the trailers have the error code and the outcome.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`Actors.History`: the events of an actor after a sequence number, confirmed by a majority."""
+"""`Actors.History`: the events of an actor after a sequence number, confirmed by a majority unless `is_own` is set."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _MS_NS: Final = 1_000_000
 async def history(
     engine: Engine, pending: PendingCalls, request: actors_pb2.HistoryRequest, actor: ActorAddress, context: Context
 ) -> actors_pb2.HistoryResponse:
-    """Returns one page of events. If there are none yet, it waits for up to `request.wait_ms`."""
+    """Returns one page of events. If there are none yet, it waits up to `request.wait_ms`, unless `is_own` is set."""
     key = EntryKey(actor.system, state_key(actor), OPAQUE_TYPE)
     most = min(request.limit or BLOCK, EVENTS_MAX)
     timeout_ms = timeout_ms_of(context) or _TIMEOUT_MS
@@ -121,7 +121,7 @@ def _response(
 async def _confirmed(
     engine: Engine, pending: PendingCalls, key: EntryKey, after: int, most: int, timeout_ms: int
 ) -> Page:
-    """Returns a page that contains only events which have taken effect.
+    """Returns a page that contains only events which have taken effect. A preempted state is first written again.
 
     Raises:
         CommitLost, LevelUnreached: the events could not be confirmed.

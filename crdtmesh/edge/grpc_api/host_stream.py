@@ -307,7 +307,7 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
 def _done(
     batch: actors_pb2.HostBatch, mutations: Iterable[bytes], agreed_ms: Callable[[], int]
 ) -> Iterator[Operations]:
-    """The operations of each turn of a batch."""
+    """Returns the operations and effects of each turn of a batch."""
     if not batch.effects:
         return map(_operations, mutations)
     effects = {effect.turn: effect for effect in batch.effects}

@@ -28,7 +28,7 @@ CANCEL_WAIT_MS: Final = 4_000
 async def job_state(
     engine: Engine, pending: PendingCalls, access: Access, request: actors_pb2.JobRequest
 ) -> actors_pb2.JobState:
-    """Returns the state of a job, after waiting for a change or for its end if the request says so."""
+    """Returns the state of a job. The request may first cancel the job, or wait for a change or for its end."""
     jobs = engine.runtime.jobs
     if jobs.find(request.id) is None and not request.at_once:
         await pending.job_changed(request.id, "", timeout_ms=REPLICATION_WAIT_MS)

@@ -65,7 +65,8 @@ async def read_confirmed(
     """Returns the value of a register after a quorum read at `level`, or None if it has none.
 
     A value that was written under a ballot is returned only once enough voters confirm that they have promised no
-    higher ballot. Otherwise another node might write without building on it, so the value is first written again.
+    higher ballot. If the ballot was preempted, the value is first written again, because another node might write
+    without building on it.
 
     Raises:
         CommitLost, LevelUnreached: no value could be confirmed.
@@ -89,7 +90,7 @@ async def written_again(
     The owner of the value's actor writes it, or else this node does under its own ballot. Afterwards this node has it.
 
     Raises:
-        CommitLost, LevelUnreached: no value could be confirmed.
+        CommitLost, LevelUnreached: `error` is not a preemption, or no value could be confirmed.
     """
     if not error.is_preempted:
         raise error

@@ -1,7 +1,7 @@
 """`Multiplex.Unary`: carries unary calls over one stream, and dispatches each to the method that it names.
 
 The method sees an ordinary call, and its guard checks the caller's rights. Columnar calls to `State` that need no task
-may bypass both the method and its guard (`state_fast_path`).
+may bypass both the method and its guard; `state_fast_path` then checks the rights.
 """
 
 from __future__ import annotations

@@ -85,7 +85,7 @@ class Messages:
         )
 
     async def consume(self, requests: AsyncIterator[actors_pb2.ConsumeBatch], context: Context) -> None:
-        """Serves one reader of a named subscription until it leaves."""
+        """Creates a named subscription if it is missing, and serves one reader until the reader leaves."""
         first = await anext(aiter(requests), None)
         if first is None:
             return

@@ -59,7 +59,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         self._arrivals: set[asyncio.Task[None]] = set()
 
     async def start(self, path: Path) -> None:
-        """Listens on a Unix socket, in a folder of mode 0700. If that fails, streams use gRPC's transport."""
+        """Listens on a Unix socket of mode 0600. If that fails, streams use gRPC's transport."""
         try:
             path.unlink(missing_ok=True)
             self._server = await asyncio.get_running_loop().create_unix_server(self._accept, path)
@@ -81,7 +81,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
     async def Open(  # noqa: N802 - the name is the protocol's
         self, request: shortcuts_pb2.OpenShortcutRequest, context: CallerContext
     ) -> shortcuts_pb2.OpenShortcutResponse:
-        """Returns the socket path and a key. Both are empty for a remote client, or if too many keys are valid."""
+        """Returns the socket path and a key; neither for a remote client, without a socket, or at `KEYS_MAX` keys."""
         del request
         is_near = context.peer().startswith(("unix:", "ipv4:127.", "ipv6:[::1]", "ipv6:%5B::1%5D"))
         if not self._path or not is_near or len(self._connections) >= KEYS_MAX:

@@ -1,8 +1,7 @@
 """HTTP routes: Spawn's protocol for its SDKs, health checks and metrics.
 
 The paths are those of Spawn's proxy, with and without `/api/v1`. Names in a path are ignored, because the body has them
-too and SDKs escape them differently. Every error has a body that SDKs can decode, because some treat an empty body as
-success.
+too and SDKs escape them differently. Every error has a body, because some SDKs treat an empty body as success.
 """
 
 from __future__ import annotations
@@ -136,7 +135,7 @@ class HttpApi:
         return self._access.is_open
 
     def is_certified(self, request: Request) -> bool:
-        """Whether a client has presented a certificate, or needs none. Health checks never need one."""
+        """Whether a client has presented a certificate, or the node requires none from this client."""
         return is_certified(self._access, request)
 
     async def answer(self, request: Request) -> Reply:

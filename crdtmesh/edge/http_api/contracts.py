@@ -69,7 +69,7 @@ REFUSED: Final[Mapping[int, grpc.StatusCode]] = {
 
 
 async def serve(contracts: Contracts, wanted: RouteMatch, request: Request) -> Reply:
-    """Calls the actor and returns its response. JSON is converted in a thread, because that may take a second."""
+    """Calls the actor and returns its response. Requests and large answers are converted in a thread."""
     transcoding, binding = contracts.transcoding, wanted.binding
     if not binding.takes_bytes and (request.content_length or 0) > SIZE_BYTES_MAX:
         return tell(413, f"JSON of at most {SIZE_BYTES_MAX} bytes expected, got {request.content_length}; call by gRPC")
@@ -167,8 +167,8 @@ async def _serve_stream(
 ) -> Reply:
     """Streams the answers of an action that yields: as JSON lines, server-sent events, or raw `HttpBody` content.
 
-    If the first answer fails, the response has an error status. A later failure is sent as the last line or as an
-    `error` event, and the chunked body is left unterminated.
+    If the first answer fails, the response has an error status. After a later failure, the chunked body is left
+    unterminated. That failure is sent as the last line or as an `error` event, except in raw content.
     """
     accepted = {name for name, _, quality in parse_accepted(request.headers.get("Accept", "")) if quality > 0.0}
     form = _EVENTS if _EVENTS in accepted else _LINES

@@ -12,7 +12,7 @@ from typing import Final
 from crdtmesh.edge.http_api.request import Fields, Reply, Request
 from crdtmesh.edge.http_api.routes import Route
 
-# How long a browser may cache a preflight response. Browsers cap this at two hours.
+# How long a browser may cache a preflight response. Chromium caps this at two hours.
 _MAX_AGE_S: Final = 7_200
 # All headers are exposed, because actions define their own, and an allowed page can read the body anyway.
 _EXPOSED: Final = "*"

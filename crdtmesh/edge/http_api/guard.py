@@ -48,10 +48,10 @@ def check_origin(request: Request, *, is_judged: bool = False) -> None:
 
 
 def check_site(request: Request) -> None:
-    """Refuses a cross-site request by `Sec-Fetch-Site`. Images and links can call an actor without an `Origin`.
+    """Refuses a cross-origin request by `Sec-Fetch-Site`. Images and links can call an actor without an `Origin`.
 
     Raises:
-        Forbidden: a page of another site sent the request.
+        Forbidden: a page of another origin sent the request.
     """
     site = request.headers.get("Sec-Fetch-Site", "none")
     if site not in ("none", "same-origin"):
@@ -60,7 +60,7 @@ def check_site(request: Request) -> None:
 
 @functools.lru_cache(REMEMBERED_MAX)
 def _refusal(host: str, origin: str | None, address: str) -> str | None:
-    """Returns why a request may come from a foreign page, or None. `address` is empty for a Unix socket."""
+    """Returns why a request may come from a foreign page, or None. `host` is checked only if `address` is loopback."""
     if origin is not None and not _is_same(origin, host):
         return f"origin {origin[:64]!r} is not this server; web pages of other sites may not call it"
     if address and is_loopback_peer(address) and not _is_own_name(host):

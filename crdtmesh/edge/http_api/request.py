@@ -30,7 +30,7 @@ _LINE: Final = re.compile(rb"(GET|POST) (/[!-\"$-~]*) HTTP/1\.1")
 _FIELD: Final = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):([ -~\t]*)")
 _DIGITS: Final = re.compile(r"[0-9]{1,12}")
 _QUALITY: Final = re.compile(r"0(?:\.[0-9]{0,3})?|1(?:\.0{0,3})?")
-# These headers need more than one response to one request of known length, so they are left to aiohttp.
+# Requests with these headers are left to aiohttp, because they are not a plain exchange of one request and response.
 _UNUSUAL: Final = ("Transfer-Encoding", "Expect", "Upgrade", "TE", "Trailer", "Proxy-Connection")
 _SINGLE: Final = ("Host", "Connection", "Content-Length", "Content-Type", "Origin", "Authorization")
 
@@ -66,7 +66,7 @@ class Request(Protocol):
 
     @property
     def transport(self) -> Any:
-        """The connection's transport; None after the connection has ended."""
+        """The connection's transport. It may be None after the connection has ended."""
 
     @property
     def content_length(self) -> int | None:

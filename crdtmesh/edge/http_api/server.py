@@ -172,7 +172,7 @@ class HttpServer:
 
     Args:
         api: answers requests.
-        on_rejected: called with a reason and a detail for each refused connection.
+        on_rejected: called with a reason and a detail for each refused connection and each unparsable request.
         sockets: serves WebSockets; None if there are none.
     """
 

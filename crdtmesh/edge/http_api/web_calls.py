@@ -1,7 +1,6 @@
 """Serves users' `.proto` services by Connect and gRPC-Web at `/package.Service/Method`, for browsers and `fetch`.
 
-HTTP/1.1 is half duplex, so a stream of requests is read completely first. Its messages are then handled as in gRPC,
-each as a separate call.
+HTTP/1.1 is half duplex, so a stream of requests is read completely first. Its messages are then handled as in gRPC.
 """
 
 from __future__ import annotations
@@ -104,7 +103,7 @@ async def serve(contracts: Contracts, method: MethodDescriptor, form: WireFormat
 
 
 def _encoding(form: WireFormat, request: Request) -> str:
-    """Returns the compression of a request's messages."""
+    """Returns the compression of a request's messages; an unsupported name if a framed body is compressed whole."""
     if request.method == "GET":
         return request.query.get("compression", "")
     if form.is_framed and request.headers.get("Content-Encoding", "") not in _UNCOMPRESSED:
@@ -133,7 +132,7 @@ async def _messages(
     """Parses the messages of a request.
 
     Raises:
-        Unreadable: a message has the wrong type, there is none, or there are several for a method that takes one.
+        Unreadable: the body is malformed or too large, has no message, or has several for a method that takes one.
     """
     if form.is_json and len(body) > SIZE_BYTES_MAX:
         raise Unreadable(f"JSON of at most {SIZE_BYTES_MAX} bytes expected, got {len(body)}; send protobuf")

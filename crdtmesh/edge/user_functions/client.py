@@ -112,7 +112,7 @@ class UserFunction:
                 raise
 
     def _kept(self) -> _Connection | None:
-        """Returns the most recently used idle connection, or None if the next call needs a new one."""
+        """Takes the most recently used idle connection, and closes expired ones. Returns None to open a new one."""
         now_s = self._loop.time()
         while self._idle and self._idle[0].idle_since_s < now_s - IDLE_MAX_S:
             self._idle.popleft().close()

@@ -215,7 +215,7 @@ class HttpHost:
         self._checking = self._loop.create_task(self.check())
 
     def _sweep_late(self) -> None:
-        """Cancels overdue turns that have no waiting caller. The runtime times out the others itself."""
+        """Cancels all overdue turns, because the runtime itself times out only those with a waiting caller."""
         now_s = self._loop.time()
         for task, deadline_s in self._turns.values():
             if deadline_s <= now_s + CLOCK_GRAIN_S:

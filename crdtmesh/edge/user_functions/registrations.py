@@ -43,7 +43,7 @@ class Registrations:
         self._restored: set[tuple[str, str]] = set()
 
     def load(self) -> dict[str, list[protocol_pb2.RegistrationRequest]]:
-        """Returns the registrations in the file; none if it is missing or unreadable."""
+        """Loads and returns the registrations in the file; none if it is missing. An unreadable file is renamed."""
         data = self._files.read(HTTP_HOSTS)
         if data is None:
             return {}

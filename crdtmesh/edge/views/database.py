@@ -75,7 +75,7 @@ class Database:
         return self._deadline_s is not None and time.monotonic() > self._deadline_s
 
     def limit_memory(self, extra_bytes: int) -> None:
-        """Makes queries fail that need more than this in addition to a copy of the tables. It cannot be undone."""
+        """Limits SQLite's heap to three times the size of the database plus `extra_bytes`. It cannot be undone."""
         ((size_bytes,),) = self._connection.execute(
             "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
         )

@@ -1,4 +1,4 @@
-"""Reads the views in `.proto` files, and compiles their SQL so that an invalid one stops the start."""
+"""Reads the views in `.proto` files, and compiles their SQL so that an invalid view is rejected at loading."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def _without_comments(sql: str) -> str:
 
 
 def paged(query: str) -> tuple[str, bool]:
-    """Appends LIMIT and OFFSET to a query that has neither outside of parentheses. Also returns whether it did."""
+    """Appends LIMIT and OFFSET to a query that has no LIMIT outside of parentheses. Also returns whether it did."""
     sql, depth = _without_comments(query).rstrip("; \t\r\n"), 0
     for token in _TOKEN.findall(sql):
         depth += (token == "(") - (token == ")")  # noqa: S105 - not a password

@@ -221,7 +221,10 @@ class Table:
         self.unreadable: dict[str, str] = {}
 
     def put(self, row_id: str, serial: int, times_ms: tuple[int, int], type_url: str, data: bytes) -> None:
-        """Inserts or replaces a row. `times_ms` says when it was created and updated."""
+        """Inserts or replaces a row. `times_ms` says when it was created and updated.
+
+        If the state cannot be converted, the row is removed, and the reason is recorded in `unreadable`.
+        """
         self.remove(row_id)
         try:
             state = parse_message(self._kind, type_url, data)
