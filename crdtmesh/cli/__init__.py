@@ -1,7 +1,7 @@
 """The command line, built on click. Each command has its own module, which is imported only when the command runs.
 
 `overview` lists the commands and their modules, `main` dispatches to them and prints errors, and `support` has what
-they share. Commands import the SDK and the node inside their functions, so that `--help` stays fast.
+they share. Commands import the client and the node inside their functions, so that `--help` stays fast.
 """
 
 import codecs

@@ -337,7 +337,7 @@ class NodeConfig:
         return self.bind if ipaddress.ip_address(self.bind).is_loopback else "127.0.0.1"
 
     def dump(self) -> dict[str, Any]:
-        """Returns the effective settings as plain values, with defaults resolved and without secrets."""
+        """Returns the settings as plain values, without secrets. Default folders, sockets and `api_bind` are set."""
         values = {item.name: _plain(getattr(self, item.name)) for item in dataclasses.fields(self)}
         values.update(
             data_dir=str(self.data_path),

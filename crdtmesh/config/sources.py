@@ -33,7 +33,7 @@ from crdtmesh.config.settings import (
 from crdtmesh.config.spawn_store import store_settings
 from crdtmesh.errors import ConfigError
 
-# Read by the client commands, not by the node.
+# Variables that are not settings, and must not be rejected as unknown.
 CLIENT_VARIABLES: Final = frozenset(
     {
         "CRDTMESH_ENDPOINT",
@@ -91,11 +91,11 @@ def load(
     Args:
         file: a TOML file; its keys are the attribute names. A missing file is an error.
         environment: the variables to read; None reads no variables.
-        flags: values given on the command line; None values are skipped.
+        flags: values given on the command line; None and empty tuples are skipped.
         defaults: values that replace the defaults of `NodeConfig`.
 
     Raises:
-        ConfigError: a key is unknown, or a value has the wrong type or is invalid.
+        ConfigError: the file can't be read or parsed, a key or variable is unknown, or a value is invalid.
     """
     merged: dict[str, Any] = dict(defaults or {})
     if file is not None:

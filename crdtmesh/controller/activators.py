@@ -103,7 +103,7 @@ class ActivatorPasses:
         self._clean: set[str] = set()
 
     async def run(self) -> bool:
-        """Makes and drops schedules. Returns True if all meshes have exactly the wanted ones."""
+        """Creates and drops schedules, and reports each activator's status. Returns True if none is missing."""
         read = [(each, *_read(each)) for each in await self._api.list("Activator") if not observation.is_deleted(each)]
         wanted: dict[str, set[Schedule]] = defaultdict(set)
         for _, activator, _ in read:
@@ -135,7 +135,7 @@ class ActivatorPasses:
         return not problems
 
     async def _synchronize(self, mesh: str, wanted: Collection[Schedule]) -> dict[Schedule, str]:
-        """Returns the reason for each schedule that could not be made."""
+        """Creates a mesh's missing schedules and drops stale schedules. Returns why each failed creation failed."""
         pods = await self._api.list("Pod", mesh, names.selector(mesh))
         pod = next((pod for pod in pods if _can_serve(pod)), None)
         authority = objects.files_in(await self._api.get("Secret", mesh, names.authority_secret(mesh)))

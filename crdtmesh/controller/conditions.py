@@ -44,7 +44,7 @@ def ready(waiting: str = "", reason: str = PROGRESSING) -> Condition:
 
 
 def conditions_of(rejection: Rejected | None, ignored: Sequence[str], readiness: Condition) -> list[Condition]:
-    """Returns the conditions `Accepted`, `FullySupported` and `Ready`. A rejected resource is never ready."""
+    """Returns `Accepted`, `FullySupported` and `Ready`. For a rejected resource: `Accepted` and `Ready`, both false."""
     if rejection is not None:
         return [Condition("Accepted", False, rejection.reason, str(rejection)), ready(str(rejection), rejection.reason)]
     supported = Condition("FullySupported", True, "FullySupported")

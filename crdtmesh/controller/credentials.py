@@ -1,7 +1,7 @@
 """Contents of a system's Secrets: the authority, the nodes' certificates, tokens, and the store settings.
 
 Each function takes the entries that exist and returns the entries that should exist. It returns equal entries unless
-something is missing or due for renewal. Time is an argument; only new keys are random.
+something is missing, is due for renewal, or is derived from an argument that has changed. Time is an argument.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def authority_files(system: str, existing: Files, *, now: dt.datetime) -> dict[s
     An authority that nears its end is reissued with the same key, so all certificates stay valid.
 
     Raises:
-        Rejected: the existing entries are incomplete or damaged. They are never replaced.
+        Rejected: the authority, the gossip key or the secret is missing or damaged. These are never replaced.
     """
     if not existing:
         authority = Authority.new(system, now=now)
@@ -123,7 +123,7 @@ def store_variables(system: ActorSystem, credentials: Files, existing: Files, *,
         has_data: whether any node has a volume.
 
     Raises:
-        Rejected: an entry is missing, or the change would make stored data unreadable.
+        Rejected: an entry is missing or invalid, or the change would make stored data unreadable.
     """
     before = existing.get(_STORE_TYPE, b"").decode(errors="replace")
     if has_data and before and before != system.store:

@@ -80,7 +80,7 @@ class HostWriter:
             host.spec = spec
 
     async def write(self, host: Host, replicas: int, keys: Keys, *, now: dt.datetime) -> None:
-        """Renews a host's certificates, and writes its objects with this number of pods."""
+        """Renews a host's certificates, and writes its objects with this number of pods unless it was rejected."""
         if host.stateful_set is None and host.spec is None and (host.is_wanted or not replicas):
             return
         await self._write_identity(host, replicas, keys, now)

@@ -1,4 +1,4 @@
-"""Writes to the objects that the controller manages. An object that it did not create is never changed."""
+"""Writes the objects that have the controller's label, and sets the finalizers of users' resources."""
 
 from __future__ import annotations
 

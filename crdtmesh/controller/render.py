@@ -81,7 +81,7 @@ def as_yaml(found: Sequence[Json]) -> str:
 
 
 def render(documents: Sequence[Json], *, node_image: str, secrets: Path | None = None) -> Rendered:
-    """Translates resources. Documents of other kinds are skipped, but a Secret may hold a database's credentials.
+    """Translates resources. Documents of other APIs are skipped, but a Secret may hold a database's credentials.
 
     Args:
         secrets: the folder that keeps the systems' keys between runs; None to leave the Secrets out.
@@ -172,7 +172,7 @@ def _secrets(
 
 
 def _kept(folder: Path, renewed: Callable[[Files], Files]) -> Files:
-    """Returns the renewed entries of a Secret that is kept as the files of a folder."""
+    """Renews a Secret that is stored as the files of a folder, and returns its entries."""
     old = {path.name: read_secret(path) for path in folder.glob("[!.]*")}
     new = renewed(old)
     for name in old.keys() - new.keys():

@@ -97,7 +97,7 @@ class ActorHost:
     Attributes:
         container: the application's container, as far as the resource describes it.
         is_embedded: whether the application's image runs the node itself, so that the pod has no sidecar.
-        replicas: the number of pods, within the bounds of the autoscaler.
+        replicas: the number of pods: 0, or within the bounds of the autoscaler if there is one.
         node_image: empty for the controller's default.
         node: `env` and `resources` of the node's container.
         pod: fields of the pod's spec, such as `volumes` and `affinity`.

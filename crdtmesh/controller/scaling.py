@@ -5,9 +5,10 @@ returns at most one step. The plan is stored before the step is taken, so a cont
 the same point. The rules:
 
 - Three pods of a system vote, or all of them if there are fewer. A voter stays one for as long as its pod is wanted.
-- A pod is never scaled away while it is on the voter list. Its successor joins first, and then it leaves.
-- One voter is retired or restarted at a time, and only while all other voters are reachable.
-- A node reads `votes` and `expected_nodes` at its start. A node that needs other values is restarted.
+- A voter's pod is scaled away only after its successors have joined and it has left, unless the whole system stops.
+- One voter is retired or restarted at a time, and only while all other voters are reachable. A node that is already
+  down is restarted, or removed if its pod and volume are gone, without this check.
+- A node reads `votes` and `expected_nodes` at its start. It is restarted to become a voter, or the only voter.
 - A removal is never forced. If a majority is missing, the controller waits and says for which nodes.
 """
 

@@ -128,7 +128,7 @@ async def run(environment: Mapping[str, str], *, node_image: str) -> None:
         node_image: the default image of nodes; empty for the image of the controller's own pod.
 
     Raises:
-        ConfigError: the process does not run in a pod.
+        ConfigError: the process does not run in a pod, or `node_image` is empty and its own pod is not found.
     """
     access = Access.in_cluster(environment)
     async with aiohttp.ClientSession() as session:

@@ -71,7 +71,7 @@ async def ensure_store(api: Api, system: ActorSystem, *, has_data: bool) -> str:
 
 
 async def remove(api: Api, system: str) -> None:
-    """Deletes the shared objects that a later system of the same name does not need to open the volumes."""
+    """Deletes a system's shared objects. The namespace, keys and voter plan stay, so its volumes can be used again."""
     for each in objects.system_objects(system):
         await managed.remove(api, each["kind"], system, each["metadata"]["name"])
     await managed.remove(api, "Secret", system, names.client_secret(system))

@@ -28,7 +28,7 @@ def settings(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def prepare_protos(environment: Mapping[str, str]) -> None:
-    """Puts a placeholder into the shared folder of `.proto` files, unless the folder has files or is read-only.
+    """Puts a placeholder into the shared folder of `.proto` files, unless the folder has such a file or is read-only.
 
     The application copies its files there after the node has started, and a node follows the folder only if it held a
     file at the start.

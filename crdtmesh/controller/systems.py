@@ -2,7 +2,7 @@
 
 A pass reads everything from the API server and from the nodes, and keeps nothing in memory. Every write may be the last
 before the controller is killed, so the order matters: keys before pods, the voter plan before the step that it allows,
-and finalizers last.
+and the removal of finalizers last.
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ class SystemPass:
         return {each["metadata"]["name"].removeprefix(f"{names.DATA_VOLUME}-") for each in bound}
 
     async def _admit(self, *, has_data: bool) -> HostWriter:
-        """Checks the system and its hosts. If the system is rejected, so are all of its hosts."""
+        """Checks the system and its hosts, and writes the shared objects. A rejected system rejects each host."""
         store = ""
         try:
             system = self._read_system()
@@ -276,7 +276,7 @@ class SystemPass:
         return voting
 
     async def _report_rejection(self, rejection: Rejected, *, has_objects: bool = True) -> None:
-        """Reports a problem that stopped the pass."""
+        """Reports a problem that stopped the pass. If all hosts are being deleted, it also stops their pods."""
         if self._system is not None:
             await conditions.report(self._api, self._system, conditions_of(rejection, (), ready()))
         for host in self._hosts.values():

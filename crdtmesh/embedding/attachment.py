@@ -194,7 +194,7 @@ class Attachment:
         raise StartError(f"the node of {self._config.data_path} has been shutting down for {START_TIMEOUT_S:g} s")
 
     def _is_served(self) -> bool:
-        """Whether a node of `crdtmesh up` runs on the data directory."""
+        """Clears `_connection`, and returns whether a node listens on the gRPC socket, as `crdtmesh up` does."""
         self._connection = None
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
             return probe.connect_ex(os.fspath(self._config.socket_path)) == 0

@@ -156,6 +156,6 @@ class Embedded:
 
 
 def _told(hosting: asyncio.Task[None]) -> None:
-    """Logs that a restarted node rejected the actors. The user's process continues, and calls to them find no host."""
+    """Logs the error that ended the hosting, such as a restarted node's refusal. The user's process continues."""
     if not hosting.cancelled() and (error := hosting.exception()) is not None:
         log.error("host.refused reason=%s", error)

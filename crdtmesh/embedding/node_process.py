@@ -85,7 +85,7 @@ class Users:
 
 
 async def _started(config: NodeConfig, *, awaits_host: bool) -> Node:
-    """Starts a node as soon as no other process holds the data directory."""
+    """Starts a node, waiting up to `_WAIT_FOR_STORE_S` while another process holds its store."""
     from crdtmesh.node.node import Node
 
     loop = asyncio.get_running_loop()

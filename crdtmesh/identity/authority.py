@@ -40,7 +40,7 @@ class Request:
     signing_request: bytes
 
     def bundle(self, certificate: bytes) -> bytes:
-        """Returns the contents of a node's identity file: the private key, then the certificate."""
+        """Returns the contents of an identity file: the private key, then the certificate."""
         return _private_pem(self.key) + certificate
 
 
@@ -172,7 +172,7 @@ def new_request(common_name: str) -> Request:
 
 
 def fingerprint(certificate: bytes) -> str:
-    """Returns the hexadecimal SHA-256 fingerprint of a PEM certificate.
+    """Returns the hexadecimal SHA-256 fingerprint of the first certificate in a PEM file.
 
     Raises:
         IdentityError: the text is not a certificate.

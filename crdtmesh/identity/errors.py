@@ -1,7 +1,7 @@
 """Errors of the identity package. Their messages are shown to operators.
 
 MeshError
-└── IdentityError          a certificate, key or token can't be made or used; no file was changed
+└── IdentityError          a certificate, key or token can't be made or used
     └── TicketExpired      a ticket of this cluster has expired
 """
 
@@ -9,7 +9,7 @@ from crdtmesh.errors import MeshError
 
 
 class IdentityError(MeshError):
-    """A certificate, a key or a token can't be made or used; no file was changed."""
+    """A certificate, a key or a token can't be made or used."""
 
 
 class TicketExpired(IdentityError):

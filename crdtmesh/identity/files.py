@@ -98,7 +98,7 @@ def write_secret(path: Path, data: bytes, *, replaces: bool = False) -> None:
         replaces: whether an existing file is replaced.
 
     Raises:
-        IdentityError: the file exists or can't be written. Nothing was changed.
+        IdentityError: the file can't be written, or it exists and `replaces` is False. The file is unchanged.
     """
     beside = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     try:
@@ -177,10 +177,10 @@ def append_line(path: Path, line: str) -> None:
 def read_secret(path: Path) -> bytes:
     """Reads a secret file, which must be private to its owner.
 
-    If root owns the file, as with secrets that Kubernetes mounts, its group may read it too.
+    If root owns the file and this process is not root, as with secrets that Kubernetes mounts, its group may read it.
 
     Raises:
-        IdentityError: the file is absent, too large, or open to others.
+        IdentityError: the file can't be read, is too large, or is open to others.
     """
     try:
         with path.open("rb") as file:

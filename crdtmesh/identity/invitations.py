@@ -1,4 +1,4 @@
-"""Invitations: one-time tokens with which a new machine gets a certificate, and the file of open invitations.
+"""Invitations: limited-use tokens with which a new machine gets a certificate, and the file of open invitations.
 
 A token contains the address where it is redeemed, the authority's fingerprint, and a secret of 128 bits. The file
 stores a hash of the secret, the remaining uses, and the remaining failed attempts. Each change is synced before the

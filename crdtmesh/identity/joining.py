@@ -44,7 +44,7 @@ MESSAGE_SIZE_BYTES_MAX: Final = 64 * 1024
 EXCHANGE_TIMEOUT_S: Final = 10.0
 # Concurrent enrolments. Few are needed, because each takes at most ten seconds and is started by hand.
 CONNECTIONS_MAX: Final = 8
-# This many failures within ten minutes suggest an attack. All requests are then refused until the window has passed.
+# This many failures within ten minutes suggest an attack. All requests are refused until the oldest has expired.
 FAILURES_MAX: Final = 20
 FAILURES_WINDOW_S: Final = 600.0
 _LOGS_PER_S: Final = 1.0
@@ -328,7 +328,7 @@ def note_issued(folder: IdentityFolder, holder: Name, certificate: bytes) -> Non
 
 
 def _issued(folder: IdentityFolder) -> frozenset[str]:
-    """Names for which certificates were issued here."""
+    """The SPIFFE URIs for which certificates were issued here."""
     if not folder.issued.exists():
         return frozenset()
     names = set()

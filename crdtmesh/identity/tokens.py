@@ -66,7 +66,7 @@ def read_tokens(path: Path) -> dict[str, TokenEntry]:
     """Returns the token entries of a file by hash, or an empty dict if the file does not exist.
 
     Raises:
-        IdentityError: the file is not a list of tokens.
+        IdentityError: `read_secret` refuses the file, or it is not a list of tokens.
     """
     if not path.exists():
         return {}

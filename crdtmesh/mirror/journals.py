@@ -98,7 +98,7 @@ class Journals:
         await self._read.wait()
 
     async def look_for_calls(self) -> None:
-        """Replaces the table of calls with the node's current list."""
+        """Replaces the table of calls with this system's calls among the first `CALLS_MAX` that the node lists."""
         if CALLS not in self._tables.journals:
             return
         try:

@@ -92,7 +92,8 @@ class Tables:
         journals: the names from JOURNALS that are wanted.
 
     Raises:
-        NoMirror: the database belongs to another program.
+        NoMirror: the database belongs to another program, or a reader has taken the name of `entries` or a journal.
+        sqlite3.Error: the database is locked or can't be written.
     """
 
     def __init__(self, database: sqlite3.Connection, journals: Collection[str] = ()) -> None:
@@ -112,7 +113,7 @@ class Tables:
             database.execute(f"CREATE TABLE IF NOT EXISTS {name} ({_OWN}{JOURNALS[name]})")
 
     def _empty(self) -> set[str]:
-        """Removes the rows of an earlier run. Returns the names of all schema objects but the mirror's tables."""
+        """Drops or empties the tables of an earlier run. Returns the casefolded names of all other schema objects."""
         schema = self._database.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema").fetchall()
         tables = {name: sql for kind, name, _, sql in schema if kind == "table"}
         own = {name for name, sql in tables.items() if _OWN in sql or _OWN_BEFORE.fullmatch(sql)}
@@ -204,7 +205,7 @@ class _Table:
     """One table, with a column for each field that was seen.
 
     Attributes:
-        columns: by field. The names differ if that of the field was taken.
+        columns: the column of each field. It has the field's name unless that name is taken or invalid.
     """
 
     def __init__(self, database: sqlite3.Connection, name: str, keys: tuple[str, ...]) -> None:

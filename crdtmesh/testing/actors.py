@@ -6,7 +6,7 @@
         assert 3 == await kit.actor(Order, "anna").place("milk", 2)
 
 Each kit starts empty. It has no timers, consistency levels, policies or other nodes.
-Projections get the events of a call before that call returns.
+Projections get the events of a call before that call returns, or with concurrent calls, when the last turn has ended.
 """
 
 from __future__ import annotations
@@ -117,6 +117,7 @@ class ActorTestKit:
 
         Raises:
             CallError: one of its subclasses.
+            ProjectionFailed: a projection's handler failed on an event.
         """
         type_url, payload = payloads.encode(argument)
         deadline = asyncio.get_running_loop().time() + (TIMEOUT_DEFAULT_S if timeout is None else timeout)

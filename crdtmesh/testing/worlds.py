@@ -58,7 +58,7 @@ class World:
         self.replicas = [State(self.data_type, self.table, replica_id=each) for each in REPLICA_IDS]
 
     def take(self, step: Step) -> None:
-        """Run a step. Without an operation, a source below 9 selects a delta, and any other a replica's full state."""
+        """Run a step. Without an operation, it joins a delta if the source is below 9 and any exist, else a replica."""
         replica = self.replicas[step.at]
         if step.operation is not None:
             delta = self.apply(step)

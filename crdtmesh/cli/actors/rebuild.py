@@ -76,7 +76,7 @@ async def command(client: Client, *, output: str, actor: str, parent: str, force
 
 
 async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output: str) -> tuple[int, int]:
-    """Returns the number of actors and of events. One actor that cannot be rebuilt does not stop the others."""
+    """Returns the number of actors and of events. If a handler fails, the command fails after trying all actors."""
     from crdtmesh.sdk.actors.folding import REBUILD_ACTION
 
     actors = ([] if ref.parent else await client.instances(ref.system, parent=ref.name)) or [ref]

@@ -181,7 +181,7 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
 
 
 def _end_now(config: NodeConfig) -> NoReturn:
-    """Exits immediately, like a kill. On a persistent disk, the node restarts with all acknowledged writes."""
+    """Exits immediately, like a kill. On a persistent disk, acknowledged writes with `sync` durability survive."""
     from crdtmesh.node.data.location import goes_with_node
     from crdtmesh.node.data.store_access import database_in_force
 

@@ -135,7 +135,7 @@ def load_authority(config: NodeConfig) -> Authority:
     """Loads the CA of the configured cluster from this machine's files.
 
     Raises:
-        IdentityError: the CA's key is not on this machine, or the CA belongs to another cluster.
+        IdentityError: the CA's files are missing or unusable, or the CA belongs to another cluster.
     """
     from crdtmesh.identity.authority import Authority
 

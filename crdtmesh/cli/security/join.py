@@ -73,7 +73,7 @@ def _check_room(config: NodeConfig, fingerprint: str, *, renew: bool) -> None:
     """Checks that the new identity can be stored, before the token is used.
 
     Raises:
-        IdentityError: the folder belongs to another CA, or this node already has a certificate.
+        IdentityError: without `renew`, the folder belongs to another CA, or this node already has a certificate.
     """
     from crdtmesh.identity import authority
 

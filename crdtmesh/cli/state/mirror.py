@@ -75,10 +75,12 @@ def _tell(found: Mirror, output: str, file: Path) -> None:
 
 
 def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journals: Collection[str]) -> Mirror:
-    """Returns an unstarted mirror of `[SYSTEM/][PREFIX]`. `journals` selects tables from `tables.JOURNALS`.
+    """Empties the mirror's tables, and returns an unstarted mirror of `[SYSTEM/][PREFIX]`.
+
+    `journals` selects tables from `tables.JOURNALS`.
 
     Raises:
-        NoMirror: the database belongs to another program.
+        NoMirror, sqlite3.Error: as for `Tables`.
     """
     from crdtmesh.mirror.mirror import Mirror
     from crdtmesh.mirror.tables import Tables

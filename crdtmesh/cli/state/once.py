@@ -111,7 +111,7 @@ class _Claims:
         """Writes the value if the register holds `expected` (compare-and-set).
 
         Raises:
-            CallError: no majority answered. The value may have been written nevertheless.
+            CallError: all attempts failed, for example without a majority. The value may have been written anyway.
         """
         from crdtmesh.sdk.errors import CallError
 

@@ -26,13 +26,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 TIMEOUT_DEFAULT_S: Final = 10.0
 
 ATTEMPT_S_MIN: Final = 0.5
-"""Minimum timeout of a connection attempt, so that the last attempt also has time to succeed."""
+"""Minimum timeout of a connection attempt, unless `--timeout` is shorter, so that the last attempt can succeed."""
 SILENT_S_MIN: Final = 2.0
 """After a refused connection, a shorter timeout is not reported as a hung node, because this machine may be busy."""
 TOLD_AFTER_S: Final = 1.0
-"""After this time the command prints that it is waiting. It keeps trying, because the node may still be starting."""
+"""After this long with refused connections, text output says that the command is waiting. The node may be starting."""
 
-# Invalid JSON up to this length is quoted whole. Of longer JSON, only the part around the error is quoted.
+# One line of invalid JSON up to this length is quoted whole. Otherwise only the part around the error is quoted.
 _SHOWN_WHOLE: Final = 64
 
 # Typographic quotes, which word processors and web pages substitute for the quotes of JSON and the shell.

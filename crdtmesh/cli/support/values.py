@@ -38,7 +38,7 @@ def typed(text: str) -> Any:
     """Parses an argument as JSON, or else as plain text, so that `milk` needs no quotes.
 
     Raises:
-        ConfigError: the text looks like JSON but is invalid, is empty, or is in quotes that JSON does not use.
+        ConfigError: the text is blank, looks like JSON but can't be parsed, or is in quotes that JSON does not use.
     """
     bare = text.removeprefix(MARK)
     try:
