@@ -19,7 +19,7 @@ from gossip.versions import are_compatible, are_sane
 
 
 class Admission:
-    """Checks a peer's claim about a member (alive, suspect or dead) before it is applied to the member table.
+    """Checks a peer's claim about a member (alive, suspect or dead) before it is applied, and reports each refusal.
 
     Args:
         kernel: shared state; refusals are reported through it.

@@ -154,7 +154,7 @@ class Agent:
         """Leaves gracefully. The agent keeps responding until it is closed.
 
         Returns:
-            True if enough others were notified; false if that took longer than `leave_timeout_s`.
+            True if enough others were notified; False if `leave_timeout_s` passed or the agent was closed first.
         """
         swim, driver = self._active()
         if self._left is None:
@@ -281,6 +281,7 @@ class Agent:
 
         Raises:
             BroadcastTooLarge: the message does not fit in a packet. Nothing was queued.
+            GossipError: the Serf layer is on, and the message is empty or starts with a byte below 0x80.
         """
         swim, driver = self._active()
         swim.broadcast(payload, key=key, now_ns=driver.now_ns())

@@ -46,7 +46,7 @@ SEQUENCE_MAX = 2**32 - 1
 CONTAINER_LENGTH_MAX = 64
 """Maximum length of a msgpack map or array in a message.
 
-Our messages have at most 7 fields and arrays of at most 6 items; the remainder is for future fields. The limit also
+The largest message, a Serf query, has 11 fields; the remainder is for future fields. The limit also
 bounds the memory that msgpack preallocates for nested arrays.
 """
 

@@ -1,6 +1,6 @@
 """Options of the protocol, and the three presets.
 
-Durations are float seconds here, and the state machine converts them once to integer nanoseconds. All members of a
+Durations are float seconds here, and the state machine converts them to integer nanoseconds. All members of a
 cluster should use the same intervals, because a node suspects others according to its *own* timing.
 """
 
@@ -15,7 +15,7 @@ from gossip.security import LABEL_SIZE_BYTES_MAX, Keyring
 NANOSECONDS = 1_000_000_000
 
 PACKET_SIZE_BYTES_MIN = 768
-"""The smallest allowed packet size: an alive message with the longest name and metadata must fit."""
+"""The smallest allowed packet size. An alive message with the longest name and metadata needs about 850 bytes."""
 
 
 def to_ns(seconds: float) -> int:
@@ -107,7 +107,7 @@ class SwimConfig:
     packet_size_bytes_max: int = 1_400
     """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers."""
     stream_size_bytes_max: int = 4 * 1024 * 1024
-    """Maximum size of one stream. A member's entry takes up to 800 bytes, and 10,000 typical members need 2.5 MB."""
+    """Maximum size of one stream. A member's entry takes up to 850 bytes, and 10,000 typical members need 2.5 MB."""
     streams_max: int = 128
     """Maximum number of open inbound streams, which allows for many simultaneous joins. They share 32 MiB."""
     members_max: int = 10_000

@@ -19,7 +19,7 @@ class Disseminator:
     """Sends queued updates to random members while there are any.
 
     Args:
-        finished: called after a gossip tick with the tickets of updates that were sent often enough.
+        finished: called after a gossip tick with the tickets of updates that were sent often enough or replaced.
     """
 
     def __init__(self, kernel: Kernel, *, finished: Callable[[list[Ticket]], None]) -> None:

@@ -34,7 +34,7 @@ class PortTaken(GossipError):
 
 
 class BroadcastTooLarge(GossipError):
-    """A message is larger than any packet may be; nothing was queued."""
+    """A message exceeds the packet size or a size limit of the Serf layer; nothing was queued."""
 
 
 class JoinError(GossipError):
@@ -51,7 +51,7 @@ class RejectReason(enum.StrEnum):
     UNKNOWN_TYPE = "unknown_type"
     """A message type that this version does not know."""
     NOT_SUPPORTED = "not_supported"
-    """A known type on a transport where it does not belong."""
+    """A known type on the wrong transport, or an unsupported algorithm, filter or expression."""
     CHECKSUM = "checksum"
     """The CRC does not match."""
     DEPTH = "depth"
@@ -73,7 +73,7 @@ class RejectReason(enum.StrEnum):
     NAME_CONFLICT = "name_conflict"
     """A name that a live member at another address holds."""
     ADDRESS = "address"
-    """An announced address outside the allowed networks."""
+    """An announced address outside the allowed networks, or with port 0."""
     LOOPBACK = "loopback"
     """An address that is reachable only from the machine that announced it."""
     MEMBERS_FULL = "members_full"

@@ -1,4 +1,4 @@
-"""Streams: push/pull exchanges of the whole table, pings over TCP, and user messages too large for a packet.
+"""Streams: push/pull exchanges of the whole table, pings over TCP, and user messages (only received, never sent).
 
 Each stream carries one request and at most one response. The state machine assigns stream ids. The driver connects,
 writes, and reports received bytes and the end of the stream. Each stream has a timer that closes it if it takes too

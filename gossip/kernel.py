@@ -131,7 +131,7 @@ class Kernel:
         return bool(parts)
 
     def pick_updates(self, room_bytes: int) -> list[bytes]:
-        """Selects the membership updates and user messages for one packet.
+        """Selects the membership updates and user messages for one packet, and counts a transmission for each.
 
         If both kinds are queued, user messages earn a quarter of each packet's space as credit. A larger user message
         accumulates credit until it fits, so a burst of membership updates delays it but cannot starve it.

@@ -1,6 +1,6 @@
 """The member table: its entries, the random probe order, random sampling, and the removal of old entries.
 
-Entries are immutable, so a member that was returned to a caller never changes. `swim` decides which claims may change
+Entries are immutable, so a member that was returned to a caller never changes. `rules` decides which claims may change
 an entry.
 """
 

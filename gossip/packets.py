@@ -1,8 +1,8 @@
 """The layers of a datagram.
 
-An outgoing message or compound message is compressed if that makes it shorter, given a checksum if the receiver
-supports it, encrypted if there is a key, and prefixed with the label. Incoming packets are unwrapped in reverse order.
-Compound and compressed messages may nest, within limits on depth and total size.
+An outgoing message or compound message is compressed if that is enabled and makes it shorter, given a checksum if the
+caller asks for one, encrypted if there is a key, and prefixed with the label. Incoming packets are unwrapped in reverse
+order. Compound and compressed messages may nest, within limits on depth and total size.
 """
 
 import struct

@@ -1,8 +1,8 @@
 """Failure detection: one probe round at a time, and pings on behalf of others.
 
 A round pings the next member of a shuffled list. If there is no ack, it asks other members to ping indirectly, and also
-tries a TCP ping. If no ack has arrived by the deadline, the member is reported to `rules` as suspect. All timing is
-scaled by this node's local health.
+tries a TCP ping. If no ack has arrived by the deadline, the member is reported to `rules` as suspect. The deadline, but
+not the timeout of the direct ping, is scaled by this node's local health.
 
 Source: SWIM (Das, Gupta, Motivala 2002), sections 3.1 and 4.3; Lifeguard (arXiv:1707.00788) for local health, nacks and
 the buddy system.
@@ -81,7 +81,10 @@ class Prober:
         kernel.timers.arm((TimerKind.PROBE, None), due_ns + (passed + 1) * self._interval_ns)
 
     def _next_target(self) -> Member | None:
-        """Returns the next running member in the probe order, or None if a full pass finds none."""
+        """Advances to the next running member in the probe order and returns it, or None if there is none.
+
+        At the end of a pass it reshuffles the order, which drops the members that have been gone long enough.
+        """
         members = self._kernel.members
         for _ in range(len(members) + 1):
             name = members.next_to_probe()

@@ -59,7 +59,8 @@ class Refuter:
         """Announces this node with an incarnation above the claim's. The caller has checked that the claim is current.
 
         A token bucket allows a burst and then one refutation per probe interval. A deferred refutation covers all
-        claims that arrived in the meantime. This keeps a flood of forged claims from causing a flood of gossip.
+        claims that arrived in the meantime. This keeps a flood of forged claims from causing a flood of gossip. Each
+        refutation worsens the local health score by one.
         """
         if not self._take_token():
             self._owed = incarnation if self._owed is None else max(self._owed, incarnation)

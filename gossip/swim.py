@@ -250,7 +250,7 @@ class Swim:
         self._kernel.emit(MemberEvent(MemberChange.UPDATED, new, old))
 
     def announce_anew(self, *, now_ns: int) -> None:
-        """Announces this node with a higher incarnation.
+        """Announces this node with a higher incarnation. This counts as a refutation; see `Refuter.refute`.
 
         Use it if a peer still has the entry of an earlier run with the same incarnation. A push/pull with that peer
         would correct the entry too, but may be minutes away.
@@ -274,7 +274,7 @@ class Swim:
         self._kernel.user_state = state
 
     def set_ack_payload(self, payload: Callable[[], bytes]) -> None:
-        """Sets the payload that is sent with each ack. The pinging node receives it in `ProbeFinished`."""
+        """Sets the payload of the acks of UDP pings. A node that probed directly receives it in `ProbeFinished`."""
         self._kernel.ack_payload = payload
 
     def give_up(self, name: str) -> None:

@@ -18,8 +18,8 @@ class Timers(Generic[K]):
     """A set of timers by key. Timers with equal due times fire in the order in which they were armed.
 
     Attributes:
-        due_ns: no timer is due before this time; NEVER_NS while none is armed. An idle loop iteration only has to read
-            this value.
+        due_ns: no timer is due before this time. It may be too early until `next_due_ns` or `pop_due` is called; these
+            set it to NEVER_NS if no timer is armed. An idle loop iteration only has to read this value.
     """
 
     __slots__ = ("_armed", "_epoch", "_heap", "due_ns")

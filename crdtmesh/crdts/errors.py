@@ -1,4 +1,4 @@
-"""The errors of the data types. All are raised before any state is changed or any dot is allocated.
+"""The errors of the data types. All are raised before any state is changed.
 
 CrdtError
 ├── UnknownType            no data type has this name; the message suggests the closest name
@@ -25,7 +25,7 @@ class UnknownType(CrdtError):
 
 
 class InvalidOperation(CrdtError):
-    """The type has no such operation, or the arguments are invalid. No dot was allocated."""
+    """The type has no such operation, the arguments are invalid, or the result would exceed a limit."""
 
 
 class InsufficientRights(InvalidOperation):

@@ -21,7 +21,7 @@ _MARKING: Final = frozenset({"RWSet", "RWMap", "TwoPhaseSet"})
 
 
 def shrinks(type_name: str, operation: Operation) -> bool:
-    """Whether an operation of a type leaves an entry no larger than it was."""
+    """Whether an operation counts as a removal that needs no space. `Text.delete` does, but adds a few bytes."""
     name = operation.name
     return empties(operation) or (name in _SHRINKING and type_name not in _MARKING)
 

@@ -1,10 +1,10 @@
 """Sealed stores: an encoding that lets a node store and replicate values of a type that it does not know.
 
 Every node that reads this format knows the built-in types. The store of any other type, such as one that a package
-registers, is *sealed* wherever it is written with its type name. Its live dots come first, followed by one item with
-the store's canonical bytes under the context of those dots. A node that knows the type decodes the item. Other nodes
-keep it unchanged in an `Opaque` store and replicate it. Joins, removals and repairs are still exact, because they need
-only the dots.
+registers, is *sealed* wherever it is written with its type name. Its live dots come first, followed by the store's
+canonical bytes under the context of those dots. A node that knows the type decodes the bytes. Other nodes keep them
+unchanged in an `Opaque` store and replicate them. Joins, removals and repairs are still exact, because they need only
+the dots.
 
 Stores from several deltas remain separate *parts* of an opaque store, because only a node that knows the type can join
 them. A dot has the same meaning in every part that holds it. Two opaque stores are therefore equal if their dots are
@@ -209,7 +209,7 @@ def _dots_within(sealed: bytes, live: frozenset[Dot], table: ReplicaTable) -> fr
     """Returns the dots of `live` that a part contains.
 
     Raises:
-        CodecError: there are none, the part is malformed, or it names replica ids without a live dot.
+        CodecError: there are none, the part is malformed, or it names a replica id that `table` lacks.
     """
     scratch = ReplicaTable()
     Reader(sealed, scratch, size_bytes_max=len(sealed)).context()

@@ -35,10 +35,10 @@ class CloseReason(enum.StrEnum):
 
     GOODBYE = "goodbye"  # the owner of the session closed it
     SHUTDOWN = "shutdown"  # the node is shutting down
-    NOT_A_PEER = "not_a_peer"  # membership does not list this node, or lists another run of it
+    NOT_A_PEER = "not_a_peer"  # membership no longer lists the peer
     DUPLICATE = "duplicate"  # another connection to the same peer is kept
     NOT_YET = "not_yet"  # one of the nodes is not ready for a link yet (see `greeting`)
-    REPLACED = "replaced"  # the peer dialled again, so it no longer uses this connection
+    REPLACED = "replaced"  # the peer dialled again, or membership lists another run of it
     PROTOCOL_VERSION = "protocol_version"
     CLUSTER = "cluster"
     SELF_CONNECTION = "self_connection"

@@ -13,8 +13,8 @@ A frame is a big-endian u32 length and that many bytes of msgpack, an array whos
 | 6 | `[6, channel, message]` | one message too large for a batch |
 
 Input is untrusted. A length is checked before any memory is allocated for it, and buffers grow only as bytes arrive. A
-msgpack array of empty arrays is 64 times larger in memory than on the wire, so no frame above 128 KiB ever reaches the
-general decoder. The kind is read first from its fixed offset, each kind has its own size limit, and a kind-6 frame must
+msgpack array of empty arrays is 64 times larger in memory than on the wire, so no frame above 128 KiB may contain
+nested arrays. The kind is read first from its fixed offset, each kind has its own size limit, and a kind-6 frame must
 have a `bin` header at the start of its message. Maps and extension types are always rejected.
 
 `session` acts on frames; `handshake` checks hellos.
@@ -114,7 +114,7 @@ class Credit:
 
 @dataclass(frozen=True, slots=True)
 class Goodbye:
-    """Ends the session; `detail` is the peer's text and must be quoted with `bounded`."""
+    """Ends the session; `detail` is the peer's text and must be escaped before it is logged."""
 
     reason: str
     detail: str

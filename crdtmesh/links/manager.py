@@ -124,7 +124,7 @@ class LinkManager:
         return str(bound[0]), int(bound[1])
 
     async def aclose(self) -> None:
-        """Send what is queued, say goodbye to all peers, close everything; bounded by `drain_timeout_s`."""
+        """Sends the queued messages and goodbyes, and closes all links. Aborts them after `drain_timeout_s` + 1 s."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -182,7 +182,11 @@ class LinkManager:
             record.link.session.hold(channel)
 
     def release(self, peer: str, channel: Channel) -> None:
-        """Undo `hold`; held messages are delivered before this returns. A new link starts with nothing held."""
+        """Undoes `hold`. A new link starts with nothing held.
+
+        The held messages are delivered before this returns. If a callback of the same link calls this, they are
+        delivered after that callback.
+        """
         record = self._peers.get(peer)
         if record is not None and record.link is not None:
             record.link.session.release(channel)
@@ -212,7 +216,7 @@ class LinkManager:
     # --- callbacks of connections
 
     def opened(self, connection: Connection) -> None:
-        """Count the connection, and drop an old pending connection if there are too many."""
+        """Count the connection, and drop a pending connection if there are too many."""
         self._connections.add(connection)
         if self._is_closing:
             self._end(connection, CloseReason.SHUTDOWN, "this node goes")
@@ -248,7 +252,7 @@ class LinkManager:
         self._judge(connection)
 
     def established(self, connection: Connection, peer: LinkIdentity) -> None:
-        """Make the connection the link to its peer."""
+        """Makes the connection the link to its peer, or closes a dialled connection whose hello is refused."""
         self._pending.pop(connection, None)
         self._waiting.pop(connection, None)
         record = self._peers.get(peer.node)

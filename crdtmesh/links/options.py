@@ -71,12 +71,13 @@ class LinkOptions:
         handshake_timeout_s: time from dialling or accepting a connection until the peer must be admitted. It must
             exceed connect_timeout_s. It also limits how long an unknown node waits for membership to learn of it.
         drain_timeout_s: how long a graceful close may spend on sending the queued messages.
-        connect_timeout_s: timeout of the TCP connect of one dial.
+        connect_timeout_s: timeout of the name resolution and TCP connect of one dial.
         dial_delay_s: extra delay before the node with the higher name dials.
         backoff_min_s: first delay after a failed dial or a lost link. It doubles, with jitter, up to backoff_max_s.
         backoff_max_s: longest delay between two dials of one peer.
         connections_pending_max: maximum number of accepted connections that are not admitted yet. Beyond it, the oldest
-            is dropped. Each holds about 3 kB (a session and at most 1 kB of hello).
+            connection without a hello is dropped, which may be the new connection. Each holds about 3 kB (a session and
+            at most 1 kB of hello).
     """
 
     message_size_bytes_max: int = 8 << 20

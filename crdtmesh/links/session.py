@@ -4,14 +4,14 @@ Theory of operation
 -------------------
 Both sides run the same state machine. The *dialler* sends its hello immediately. The *acceptor* validates it
 (`handshake`), emits `HelloReceived`, and responds with its own hello when its owner admits the peer. Until then a
-connection may send only one frame of at most 1 KiB, and anything more is a violation. This bounds the memory that an
-unadmitted peer can use.
+connection may send only a hello and a goodbye, of at most 1 KiB each. Anything else is a violation. This bounds the
+memory that an unadmitted peer can use.
 
 An established session carries messages on four channels. Each channel has a bounded queue (`send` refuses a message
 instead of blocking) and its own credit, so a receiver that is slow on one channel blocks only that channel.
 `take_outgoing` writes protocol frames first and then at most one frame of each channel, lower channels first. A control
-message therefore never waits for more than one frame of data, and no channel starves. Queued messages share frames, so
-the cost per message falls as load grows.
+message therefore waits for at most one frame of each other channel, and no channel starves. Queued messages share
+frames, so the cost per message falls as load grows.
 
 A peer that is silent for `keepalive_interval_s` is pinged, and after `idle_timeout_s` of silence the session is closed.
 Any received bytes reset both timers, so a long transfer needs no pings. Each write contains at most one pong, however
@@ -173,7 +173,7 @@ class LinkSession:
                 self._protocol_frames.append(self._encoder.ping(self._ping_token))
 
     def next_deadline_ns(self) -> int | None:
-        """Returns when `tick` is due next, or None if closed. Data from the peer can only postpone it."""
+        """Returns when `tick` is due next, or None if closed. After the handshake, data can only postpone it."""
         if self.state is State.CLOSED:
             return None
         if self.state in (State.UP, State.DRAINING):

@@ -107,9 +107,9 @@ class Closed:
 
     Attributes:
         reason: why the session ended.
-        detail: the rule that was broken, with the received value. It is safe to log.
+        detail: an explanation, such as the rule that was broken and the received value. It is safe to log.
         was_up: whether `Established` came before.
-        by_peer: whether the peer ended it.
+        by_peer: whether the peer said goodbye or the transport was lost.
     """
 
     reason: CloseReason

@@ -23,7 +23,7 @@ from crdtmesh.links.states import Closed, Established, HelloReceived, MessagesRe
 if TYPE_CHECKING:
     from crdtmesh.links.tls import TlsChannel
 
-# Two batches keep the kernel busy while the next are built, and delay a control message by at most 256 KiB.
+# Two batches keep the kernel busy while the next are built, and a control message waits for little data.
 _WRITE_BUFFER_BYTES_MAX: Final = 2 * BATCH_SIZE_BYTES_MAX
 
 # How long a closing transport may take to flush its buffer before it is aborted.

@@ -12,7 +12,7 @@ CANDIDATES_MAX = 256
 """Maximum number of candidates. A multicast network rarely has more nodes, and one contact is enough to join."""
 
 CONTACTS_PER_CALL_MAX = 8
-"""Maximum number of endpoints that `take_due` returns. This limits forged candidates to about 8 dials a second."""
+"""Maximum number of endpoints that `take_due` returns. The agent calls it every second and per new candidate."""
 
 BACKOFF_FIRST_NS = 1_000_000_000
 BACKOFF_MAX_NS = 60_000_000_000
@@ -41,7 +41,7 @@ class Candidates:
         return len(self._candidates)
 
     def offer(self, endpoint: Endpoint, *, now_ns: int) -> bool:
-        """Adds a candidate. Returns False if it is already known or the table is full."""
+        """Adds a candidate. Returns False if it is already known or the table is full and has none to replace."""
         if endpoint in self._candidates:
             return False
         if len(self._candidates) >= CANDIDATES_MAX:

@@ -200,7 +200,7 @@ class MdnsDiscovery:
             _LOG.debug("discovery.unresolved name=%.64r error=%r", name, error)
 
     def _candidates_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
-        """Returns a record's endpoints that are on our networks. Ignores other clusters and this node itself."""
+        """Returns a record's endpoints on our networks and of our IP version. Ignores other clusters and this node."""
         own = self._announcement
         if own is None or not info.port:
             return []

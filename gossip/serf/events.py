@@ -20,7 +20,9 @@ class Ring(Generic[T]):
         self.minimum = 0
 
     def add(self, time: int, item: T, *, clock: int) -> bool:
-        """Adds an item and returns True if it is new. Items older than the ring or than `minimum` return False.
+        """Adds an item and returns True if it is new.
+
+        An item is refused if it is older than the ring or than `minimum`, or if its time has `SAME_TIME_MAX` items.
 
         Complexity: O(1).
         """

@@ -1,8 +1,8 @@
 """Member status in the Serf layer: alive, leaving, left or failed, decided by intents (join and leave announcements).
 
-SWIM reports that a member is gone. The member counts as having *left* only if a leave intent arrived first. Intents
-carry a time of the member clock, and the later intent wins. An intent for a member that is not known yet is buffered
-until the member appears.
+SWIM reports that a member is gone. The member counts as having *left* only if there is also a leave intent for it.
+Intents carry a time of the member clock, and the later intent wins. An intent for a member that is not known yet is
+buffered until the member appears.
 """
 
 import enum
@@ -39,7 +39,7 @@ class MemberStatuses:
 
     Args:
         clock: the member clock.
-        members_max: statuses kept; the members that have been gone longest are evicted.
+        members_max: statuses kept. Of the members that are gone, the member that joined first is evicted.
     """
 
     def __init__(self, name: NodeName, clock: LamportClock, *, members_max: int) -> None:

@@ -243,7 +243,7 @@ class Serf:
 
         Raises:
             BroadcastTooLarge: it can never fit a packet; nothing was queued.
-            GossipError: its first byte belongs to the Serf layer; nothing was queued.
+            GossipError: it is empty, or its first byte belongs to the Serf layer; nothing was queued.
         """
         if not payload or payload[0] < FOREIGN_BYTE_MIN:
             raise GossipError(f"in a Serf cluster a message of the application begins with {FOREIGN_BYTE_MIN} or more")
@@ -452,7 +452,7 @@ class Serf:
             self._events.append(UserState(state.extra))
 
     def _set_clocks(self, state: State, *, is_join: bool) -> bool:
-        """Advances our Lamport clocks past those of a peer. Returns False if the peer's times are implausible.
+        """Advances our Lamport clocks to those of a peer. Returns False if the peer's times are implausible.
 
         The first member that this node joined sets the clocks, however far ahead it is. After that, a peer may advance
         them by at most `TIME_JUMP_MAX`. Events from before this node joined are ignored.

@@ -25,7 +25,10 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
 
 
 def decode_tags(meta: bytes) -> dict[str, str]:
-    """Decodes tags from metadata, and never fails. As in Serf, metadata in another format becomes the tag `role`."""
+    """Decodes tags from metadata, and never fails.
+
+    As in Serf, metadata that does not start with `TAGS_MARK` becomes the tag `role`. Malformed tags are read as empty.
+    """
     if not meta:
         return {}
     if meta[0] == TAGS_MARK:

@@ -1,4 +1,4 @@
-"""The UDP part of the socket transport: a non-blocking socket, drained on every wake-up.
+"""The UDP part of the socket transport: a non-blocking socket, read in batches.
 
 asyncio's datagram endpoint reads only one packet per loop iteration, which makes it five times slower.
 """

@@ -77,7 +77,7 @@ class Mutation(Protocol):
         ...
 
     def stamp(self, after: Stamp | None) -> Stamp:
-        """Returns a hybrid clock stamp that is greater than `after` and than all stamps seen so far."""
+        """Returns a hybrid clock stamp that is greater than `after` and than the clock's time."""
         ...
 
 
@@ -151,7 +151,8 @@ class DataType(Protocol[S]):
             None if the operation has no effect. In that case no dot is allocated.
 
         Raises:
-            InvalidOperation: the type has no such operation, or the arguments are invalid. No dot was allocated.
+            InvalidOperation: the type has no such operation, or the arguments are invalid. If the result is too large,
+                dots may already have been allocated, and the caller must release them.
         """
         ...
 

@@ -58,7 +58,7 @@ class Stamp(NamedTuple):
 
 
 class HybridClock:
-    """The hybrid logical clock of one replica. Each new stamp is greater than all that it issued or observed before.
+    """The hybrid logical clock of one replica. Its stamps exceed all earlier stamps within the drift guard.
 
     Args:
         replica_id: 16 bytes, the last component of each stamp.
@@ -79,7 +79,7 @@ class HybridClock:
 
     @property
     def time(self) -> int:
-        """The packed time of the last stamp issued or observed."""
+        """The clock's packed time. It never decreases, and ignores stamps beyond the drift guard."""
         return self._time
 
     @property
@@ -126,11 +126,11 @@ class HybridClock:
         return True
 
     def latest_ms(self, now_ms: int) -> int:
-        """Returns the later of the wall clock and the last stamp's time, in milliseconds."""
+        """Returns the later of the wall clock and this clock's time, in milliseconds."""
         return max(now_ms, self._time >> LOGICAL_BITS)
 
     def renew_bound(self, *, now_ms: int) -> int | None:
-        """Returns the bound to persist no later than the next write, or None if the stored bound suffices.
+        """Renews `bound_ms` and returns it for the caller to persist. Returns None if the stored bound suffices.
 
         Returns:
             An upper bound on the physical time of this run's stamps, in milliseconds since 1970. It must reach the disk

@@ -146,7 +146,7 @@ class CausalContext:
         """Add the dots first .. last of one replica.
 
         Raises:
-            ValueError: the range is empty or spans two replicas.
+            ValueError: the range is empty, spans two replicas, or starts at n = 0.
         """
         if first > last or first >> DOT_BITS != last >> DOT_BITS or not first & N_MAX:
             raise ValueError(f"not a run of dots of one replica: {first} .. {last}")

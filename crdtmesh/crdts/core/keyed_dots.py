@@ -72,7 +72,7 @@ class KeyedDotsType(abc.ABC):
         return KeyedDots(join_dot_maps(a.keys, a_context, b.keys, b_context, join_dot_sets))
 
     def absorb(self, store: KeyedDots, context: CausalContext, delta: Delta[KeyedDots]) -> tuple[KeyedDots, Touched]:
-        """Joins a delta in place, in O(delta). The first removal also builds the set's dot index, in O(set)."""
+        """Joins a delta in place, in O(delta). The first removal from a large set builds its index, in O(set)."""
         return store, store.absorb(context, delta.store, delta.context)
 
     def mutate(self, store: KeyedDots, operation: Operation, mutation: Mutation) -> Delta[KeyedDots] | None:

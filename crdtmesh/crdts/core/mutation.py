@@ -52,7 +52,7 @@ class LocalMutation:
         return self.replica << DOT_BITS | n
 
     def stamp(self, after: Stamp | None) -> Stamp:
-        """Returns a stamp that is greater than `after` and than all stamps that the clock has seen."""
+        """Returns a stamp that is greater than `after` and than the clock's time."""
         # The clock may be shared by several replicas. The stamp must carry the replica id of its dot, because decoders
         # derive the stamp's id from the dot.
         return Stamp(self._clock.stamp(now_ms=self.now_ms, after=after).time, self.table.id_of(self.replica))

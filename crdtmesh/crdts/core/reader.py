@@ -35,8 +35,8 @@ class Reader:
         size_bytes_max: a larger message is rejected without being parsed.
 
     Raises:
-        CodecError: the message is too large, is not flat msgpack, has another format number, or has malformed replica
-            ids.
+        CodecError: the message is too large, is not flat msgpack, has another format number, or has replica ids that
+            are malformed or do not fit in the table.
     """
 
     __slots__ = (

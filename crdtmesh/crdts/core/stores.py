@@ -231,7 +231,8 @@ class KeyedDots:
     """DotMap⟨canonical bytes, DotSet⟩ with an index from dot to key that is built when it is first needed.
 
     A removal's delta names dots, not keys. Without the index it would cost a scan of the set; with it, one look-up. The
-    index costs about 52 bytes for each dot and 0.15 µs for each change, so sets that see no removal never build it.
+    index costs about 52 bytes for each dot and 0.15 µs for each change, so only a large set builds it, at the first
+    removal or concurrent add of one element.
 
     Attributes:
         keys: the map itself. Changing it from outside breaks the index; `mutate` and queries only read it.

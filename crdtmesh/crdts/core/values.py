@@ -71,7 +71,8 @@ def encode(value: PlainValue) -> bytes:
 
     Raises:
         InvalidValue: the value, or one within it, is of a type that is not plain, NaN, an integer beyond 64 bits,
-            text that is not valid Unicode, nested deeper than 28, or larger than 3 MiB.
+            text that is not valid Unicode, a dict with a key that is not text, nested deeper than 28, or larger than 3
+            MiB.
     """
     is_easy = type(value) is str and value.isascii()  # the most common case, and it cannot fail
     data = pack_scalar(value) if is_easy else _encode(value, 0)

@@ -156,8 +156,8 @@ class JsonDocument:
     def mutate(self, store: Facts, operation: Operation, mutation: Mutation) -> Delta[Facts] | None:
         """The delta of an operation.
 
-        `set` and `move` produce a delta even if the document's value does not change. Deleting an absent key, extending
-        by an empty list and moving to the same index return None.
+        `set` and `move` produce a delta even if the document's value does not change. Deleting an absent key, clearing
+        an empty document, updating no fields, extending by an empty list and moving to the same index return None.
         """
         require_operation(self.name, operation, self.operations)
         values.encode(tuple(operation.arguments))  # validates the arguments before any dot is allocated

@@ -2,7 +2,8 @@
 
 A document nests objects and lists under one causal context. Each fact contains its own path, and a join keeps or drops
 each dot independently, so joining documents is joining one flat DotFun. The tree is an index over the facts. It is
-built on first use, and `absorb` keeps it up to date, so a change costs O(size of the change). Deltas have no tree.
+built on first use, and `absorb` keeps it up to date, so a change costs O(size of the change). A delta needs a tree only
+to be encoded.
 
     fact       path, kind, and the payload of that kind
     path       steps from the root: a string selects an object's key, a `Uid` selects a list's element

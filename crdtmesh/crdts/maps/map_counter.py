@@ -7,8 +7,8 @@ Conflicts: updates add up. An update that is concurrent with a removal of its ke
 whole earlier count under that key, as in `PNCounter`. The counts of other replicas that the removal observed are
 removed.
 
-A removal leaves only the dots in the context. An update costs O(replicas that updated the key). Joining a remote delta
-that supersedes dots costs O(keys).
+A removal leaves only the dots in the context. An update costs O(replicas that updated the key). A large map finds
+superseded dots through an index, which is built once in O(dots).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.5.
 """

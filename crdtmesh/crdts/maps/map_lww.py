@@ -7,8 +7,8 @@ Conflicts: among concurrent puts of a key the later stamp wins, then the greater
 concurrent removal, because a removal affects only the puts that it has seen, regardless of stamps. Putting the same
 value again produces a delta.
 
-A removal leaves only the dots in the context. A put costs O(concurrent puts of the key). Joining a remote delta that
-supersedes dots costs O(keys).
+A removal leaves only the dots in the context. A put costs O(concurrent puts of the key). A large map finds superseded
+dots through an index, which is built once in O(dots).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.5; stamps as in `register_lww`.
 """

@@ -10,8 +10,8 @@ survive a reset of the nested type. Everything that the removal has seen is remo
 type removes the key with all its types. Use `UWMap` if the earlier content should survive along with the update, and
 `RWMap` if nothing should survive.
 
-A removal leaves only the dots in the context. An update costs as much as the nested update. Joining a remote removal
-costs O(entries).
+A removal leaves only the dots in the context. An update costs as much as the nested update. A large map finds
+superseded dots through an index, which is built once in O(dots).
 
 A value of a type that this node does not know is stored, joined, replicated and removed with its key, but is not
 visible in reads.
@@ -73,7 +73,7 @@ class KeyAndType(MixedMap):
         return self._updated(store, values.encode((key, kind)), operations, mutation)
 
     def value(self, store: Nested) -> dict[str, PlainValue]:
-        """Returns `{key: {type: value}}`, with the keys in the order of their canonical bytes."""
+        """Returns `{key: {type: value}}`, ordered by the canonical bytes of each (key, type) pair."""
         read: dict[str, dict[str, PlainValue]] = {}
         for entry in with_pauses(sorted(store.keys)):
             key, kind = key_and_type(entry)
@@ -110,10 +110,10 @@ class ORMap(KeyAndType):
     `ExactCounter` the concurrently added amounts, and a `PNCounter` the updating replica's whole count. `UWMap` and
     `RWMap` resolve this differently.
 
-    Types that can't be reset (`BoundedCounter`) are rejected as values. There is no `put` of a complete value; to
-    replace a value, call `remove` and `update` in one turn. Maps nest up to 4 deep, and the arguments for an inner map
-    are again those of `update`. A node stores and replicates values of types that it does not know, but omits them from
-    reads.
+    Types that can't be reset (`BoundedCounter`, `YDocument`) are rejected as values. There is no `put` of a complete
+    value; to replace a value, call `remove` and `update` in one turn. Maps nest up to 4 deep, and the arguments for an
+    inner map are again those of `update`. A node stores and replicates values of types that it does not know, but omits
+    them from reads.
     """
 
     name: ClassVar[str] = "ORMap"

@@ -17,7 +17,7 @@ a concurrent update survives to the extent that it would survive a reset of the 
 
 A removed key keeps its name and one dot until a reset supersedes it. Beaten content stays until a later removal of its
 key or a reset has seen it, or until its own replica updates the entry. An update costs the nested update plus O(stores
-of the cell). Joining a remote delta that supersedes dots costs O(keys).
+of the cell). A large map finds superseded dots through an index, which is built once in O(dots).
 
 Source: the remove-wins set (Bieniusa et al. 2012), applied to keys.
 """

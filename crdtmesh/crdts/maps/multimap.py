@@ -10,7 +10,8 @@ neither a concurrent removal nor a concurrent add. Concurrent puts of different 
 `remove(key)` and `clear` remove the bindings that they have seen.
 
 A removal leaves only the dots in the context. Size: one dot for each binding in the steady state. Changing one binding
-costs O(1), and a put costs O(bindings of the key). Joining a remote delta that supersedes dots costs O(keys).
+costs O(1), and a put costs O(bindings of the key). A large map finds superseded dots through an index, which is built
+once in O(dots).
 
 Source: Almeida, Shoker, Baquero 2018, section 7.5; the operations follow Akka's `ORMultiMap`.
 """

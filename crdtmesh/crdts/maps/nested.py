@@ -5,8 +5,8 @@ mutator and wraps the resulting store; the context stays flat. A removed entry t
 context, and a value that is recreated under its key gets fresh dots. Old content cannot come back, and there is no
 nested dot counter that could restart.
 
-Copying a large map is a shallow copy in C, because nested stores are copy-on-write. A copy can be read while the
-original is being changed.
+Copying a large map is usually a shallow copy in C, because most nested stores are copy-on-write. A copy can be read
+while the original is being changed.
 
 Each subclass defines its operations, the type of an entry, and its value.
 """
@@ -155,7 +155,7 @@ class NestedType(abc.ABC):
         return store, touched
 
     def _visited(self, store: Nested, context: CausalContext, delta: Delta[Nested]) -> list[bytes]:
-        """The entries that a delta may change: those that it names, and those with a dot that it removes."""
+        """Returns the entries that a delta may change. If it needs `store.owners`, it updates that index too."""
         named = list(delta.store.keys)
         if store.owners is None:
             if self._is_accounted(store, delta):

@@ -13,10 +13,10 @@ is read. The other text is hidden, and appears if the first is cleared by a repl
 Indices and counts are Unicode code points, as in Python.
 
 Size: one update for each insert or deletion, until a writer has 32 updates that together are as large as its previously
-merged data. Its next change is then one merged update that contains its writes and supersedes the separate updates.
-This is safe for two reasons. A writer merges only its own updates, so no update is merged twice concurrently. The mark
-has its own dot, so a concurrent `clear` ends the text regardless of merging. A merged update omits deleted characters,
-and is not merged again once it reaches 16 KiB. A `clear` leaves only the dots.
+merged data. One of its next changes is then a merged update that contains its writes and supersedes the separate
+updates. This is safe for two reasons. A writer merges only its own updates, so no update is merged twice concurrently.
+The mark has its own dot, so a concurrent `clear` ends the text regardless of merging. A merged update omits deleted
+characters, and is not merged again once it reaches 16 KiB. A `clear` leaves only the dots.
 
 The extra `text` installs the library. A node without it stores, joins, repairs and replicates texts like any other
 state, but reads them as None and cannot change them. Updates from peers are validated before they become pieces, with
@@ -233,6 +233,8 @@ class Text:
 
     def mutate(self, store: Pieces, operation: Operation, mutation: Mutation) -> Delta[Pieces] | None:
         """Returns the delta of an operation, or None for an empty insert or deletion, or for clearing an empty store.
+
+        Setting the empty string is a `clear`.
 
         Raises:
             InvalidOperation: the operation is invalid, or the text library is not installed.

@@ -12,10 +12,10 @@ the update whose writer has the smaller replica id wins on all nodes.
 sync.
 
 Size: one update for each replication event, until a writer has 32 updates that together are as large as its previously
-merged data. Its next update then contains its writes, without deleted content, and supersedes the separate updates. An
-update is not merged again once it reaches 16 KiB. `rewrite` compacts the updates of all writers in the same way, a few
-at a time (`yjs_rewriting`). Two concurrent rewrites leave two equivalent results. A rewritten update has a new dot, so
-it survives a concurrent `clear`.
+merged data. One of its next updates then contains its writes, without deleted content, and supersedes the separate
+updates. An update is not merged again once it reaches 16 KiB. `rewrite` compacts the updates of all writers in the same
+way, a few at a time (`yjs_rewriting`). Two concurrent rewrites leave two equivalent results. A rewritten update has a
+new dot, so it survives a concurrent `clear`.
 
 An update with missing dependencies is stored, and becomes visible when they arrive. A large update is stored under
 several dots (`yjs_pieces`). No library is needed: `yjs_merging` merges updates, and `yjs_updates` validates every
@@ -308,7 +308,10 @@ class YDocument:
         return self.mutate_all(store, (operation,), mutation)
 
     def mutate_all(self, store: Updates, operations: Sequence[Operation], mutation: Mutation) -> Delta[Updates] | None:
-        """Returns the joined delta of several operations. Their small updates are combined into one update."""
+        """Returns the joined delta of several operations. Their small updates are combined into one update.
+
+        A `rewrite` is skipped if there are other operations too.
+        """
         for operation in operations:
             require_operation(self.name, operation, self.operations)
         edits = [operation for operation in operations if operation.name != "rewrite"]
