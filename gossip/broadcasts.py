@@ -70,19 +70,20 @@ class BroadcastQueue:
         insort(self._order, item.order)
         return item.ticket
 
-    def pick(self, room_bytes: int, *, overhead_bytes: int, limit: int) -> list[bytes]:
+    def pick(self, room_bytes: int, *, overhead_bytes: int, limit: int, count_max: int | None = None) -> list[bytes]:
         """Selects the messages for one packet, and counts one transmission for each.
 
         Args:
             room_bytes: space available for all messages.
             overhead_bytes: added to the length of each message.
             limit: number of transmissions after which a message is finished. Each message is sent at least once.
+            count_max: maximum number of messages to select, or None if only the space limits them.
 
         Complexity: O(picked x log queued), plus a memory move for each.
         """
         picked: list[_Item] = []
         order, index = self._order, 0
-        while index < len(order):
+        while index < len(order) and (count_max is None or len(picked) < count_max):
             transmits, negative_size, negative_ticket = order[index]
             size = overhead_bytes - negative_size
             if size > room_bytes:

@@ -23,6 +23,7 @@ from gossip.timers import Timers
 from gossip.versions import PROTOCOL_CRC, protocol_max
 
 _PART_OVERHEAD_BYTES = 2
+_PICKS_MAX = COMPOUND_PARTS_MAX - 1  # leaves one part for the message that the picks are piggybacked on
 _SEQUENCE_MASK = 2**32 - 1
 
 
@@ -141,17 +142,26 @@ class Kernel:
         limit = transmit_limit(len(self.members), multiplier=self.config.retransmit_multiplier)
         if not self.user_messages:
             self._user_credit_bytes = 0
-            parts = self.updates.pick(room_bytes, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit)
+            parts = self.updates.pick(
+                room_bytes, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit, count_max=_PICKS_MAX
+            )
         else:
             wanted = self.updates.size_bytes + len(self.updates) * _PART_OVERHEAD_BYTES
             self._user_credit_bytes = min(self._packet_room, self._user_credit_bytes + self._packet_room // 4)
             share = min(room_bytes, max(self._user_credit_bytes, room_bytes - wanted))
-            user_parts = self.user_messages.pick(share, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit)
+            # Up to half of the parts are reserved, so that tiny user messages cannot starve membership updates.
+            count = _PICKS_MAX - min(len(self.updates), _PICKS_MAX // 2)
+            user_parts = self.user_messages.pick(
+                share, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit, count_max=count
+            )
             used = sum(len(part) + _PART_OVERHEAD_BYTES for part in user_parts)
             self._user_credit_bytes = max(0, self._user_credit_bytes - used)
-            parts = self.updates.pick(room_bytes - used, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit)
+            count = _PICKS_MAX - len(user_parts)
+            parts = self.updates.pick(
+                room_bytes - used, overhead_bytes=_PART_OVERHEAD_BYTES, limit=limit, count_max=count
+            )
             parts += user_parts
-        assert len(parts) < COMPOUND_PARTS_MAX  # a part takes 11 bytes at least, the packet room is far below 64 KiB
+        assert len(parts) <= _PICKS_MAX
         return parts
 
     @property

@@ -205,7 +205,10 @@ class Queries:
         elif message.message[:1] != bytes((SerfType.QUERY_RESPONSE,)):
             self._refuse(RejectReason.NOT_SUPPORTED, message.destination, "a relay of something else than an answer")
         else:
-            self._swim.send_user_message(message.destination, message.message, now_ns=now_ns)
+            try:
+                self._swim.send_user_message(message.destination, message.message, now_ns=now_ns)
+            except BroadcastTooLarge as error:
+                self._refuse(RejectReason.TOO_LARGE, message.destination, f"cannot relay a response: {error}")
 
     def default_timeout_ns(self) -> int:
         """Returns the default query timeout, which grows with the logarithm of the cluster size."""

@@ -4,12 +4,15 @@ from collections.abc import Mapping
 
 import msgpack
 
-from gossip.codec import CONTAINER_LENGTH_MAX, pack
+from gossip.codec import pack
 from gossip.errors import ConfigError
 from gossip.identity import META_SIZE_BYTES_MAX
 
 TAGS_MARK = 0xFF
 ROLE_TAG = "role"
+
+_TAGS_MAX = 256
+"""Maximum number of tags to decode. A tag takes at least two bytes, so 512 bytes of metadata cannot hold more."""
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
@@ -33,7 +36,7 @@ def decode_tags(meta: bytes) -> dict[str, str]:
         return {}
     if meta[0] == TAGS_MARK:
         try:
-            tags = msgpack.unpackb(meta[1:], raw=True, strict_map_key=True, max_map_len=CONTAINER_LENGTH_MAX)
+            tags = msgpack.unpackb(meta[1:], raw=True, strict_map_key=True, max_map_len=_TAGS_MAX)
         except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
             return {}
         if not isinstance(tags, dict):

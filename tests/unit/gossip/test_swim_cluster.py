@@ -7,7 +7,15 @@ import pytest
 from gossip.config import LAN
 from gossip.identity import NodeName
 from gossip.messages import MemberState
-from gossip.outputs import JoinFinished, LeaveFinished, MemberChange, NameConflict, ProbeFinished, ProbeOutcome
+from gossip.outputs import (
+    JoinFinished,
+    LeaveFinished,
+    MemberChange,
+    NameConflict,
+    ProbeFinished,
+    ProbeOutcome,
+    UserMessage,
+)
 from gossip.swim import Swim
 from tests.unit.gossip.harness import World, present, quick, state_of
 
@@ -277,3 +285,15 @@ def test_equal_seeds_give_equal_runs() -> None:
 
     assert run(18) == run(18)
     assert run(18) != run(19)
+
+
+def test_tiny_broadcasts_all_arrive_if_they_outnumber_the_parts_of_a_compound() -> None:
+    world = World()
+    a, _ = world.cluster(2)
+    world.run_until(lambda: agree(world, {"n1", "n2"}), within=10)
+    payloads = [number.to_bytes(2, "big") for number in range(400)]
+    for payload in payloads:
+        a.broadcast(payload, now_ns=world.now_ns)
+    world.run(5)
+
+    assert set(payloads) == {event.payload for event in world.events["n2"] if isinstance(event, UserMessage)}

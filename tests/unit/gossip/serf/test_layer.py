@@ -213,6 +213,18 @@ def test_a_query_from_an_unknown_asker_is_not_answered() -> None:
     assert [RejectReason.UNKNOWN_TARGET] * 2 == reasons
 
 
+def test_relayed_response_is_rejected_if_it_does_not_fit_a_packet() -> None:
+    world = SerfWorld()
+    a, b = world.make(2)
+    response = encode_message(ResponseMessage(1, 1, b.local.name, is_ack=False, payload=bytes(1_500)))
+    relay = encode_message(RelayMessage(b.local.endpoint, response))
+    a.take_outgoing()
+    a.receive(encode_packet(User(relay)), b.local.endpoint, now_ns=world.now_ns)
+
+    assert [] == a.take_outgoing()
+    assert [RejectReason.TOO_LARGE] == [e.reason for e in a.take_events() if isinstance(e, PacketRejected)]
+
+
 def test_application_state_is_sent_with_the_member_tables() -> None:
     world = SerfWorld()
     a, b = world.make(2)

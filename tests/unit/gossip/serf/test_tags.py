@@ -30,3 +30,9 @@ def test_broken_tags_are_no_tags(meta: bytes) -> None:
 def test_tags_that_do_not_fit_are_refused() -> None:
     with pytest.raises(ConfigError, match="at most 512"):
         encode_tags({"a": "x" * 512})
+
+
+def test_many_short_tags_round_trip() -> None:
+    tags = {str(number): "" for number in range(120)}
+
+    assert tags == decode_tags(encode_tags(tags))
