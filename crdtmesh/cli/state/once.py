@@ -111,11 +111,13 @@ class _Claims:
         """Writes the value if the register holds `expected` (compare-and-set).
 
         Raises:
-            CallError: all attempts failed, for example without a majority. The value may have been written anyway.
+            CallError: all attempts failed, for example without a majority. Its outcome is unknown if that of any
+                attempt was, because the value may then have been written.
         """
         from crdtmesh.sdk.errors import CallError
 
         operation_id = secrets.token_hex(16)
+        may_be_written = False
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
                 return await self._client.state.compare_and_set(
@@ -125,8 +127,9 @@ class _Claims:
                     timeout=self._client.timeout / _ATTEMPTS,
                 )
             except CallError as error:
+                may_be_written = may_be_written or error.outcome == "unknown"
                 if not attempts_left:
-                    if error.outcome == "unknown":
+                    if may_be_written:
                         hint = f"if the name stays claimed: crdtmesh state delete {'/'.join(self._key)}"
                         raise type(error)(f"{error}; {hint}", outcome="unknown") from None
                     raise
