@@ -214,14 +214,10 @@ class JoinServer:
             raise Refused("a secret that is none") from None
         authority = self._authority()
         now = dt.datetime.now(dt.UTC)
-        # Sign first, so that an invalid request does not use up the invitation. The certificate is sent only after the
-        # use is on disk.
+        # Sign and read the files first, so that an invalid request or an unreadable file does not use up the invitation
+        # and the name. The response is sent only after the use is on disk.
         certificate = authority.sign(str(request).encode(), holder, now=now)
-        is_taken = self._is_member(holder.name) or holder.uri in _issued(self._folder)
-        self._book.redeem(str(number), shown, holder.name, is_taken=is_taken, now_s=now.timestamp())
-        note_issued(self._folder, holder, certificate)
-        logs.event(_LOG, logging.INFO, "identity.invitation_redeemed", name=holder.name, invitation=str(number)[:16])
-        return {
+        granted = {
             "certificate": certificate.decode(),
             "authority": pem(self._folder.authority.read_bytes()).decode(),
             "gossip_keys": decode(read_secret(self._folder.gossip_keys)),
@@ -229,6 +225,11 @@ class JoinServer:
             "cluster": self._cluster,
             "gossip": self._gossip(),
         }
+        is_taken = self._is_member(holder.name) or holder.uri in _issued(self._folder)
+        self._book.redeem(str(number), shown, holder.name, is_taken=is_taken, now_s=now.timestamp())
+        note_issued(self._folder, holder, certificate)
+        logs.event(_LOG, logging.INFO, "identity.invitation_redeemed", name=holder.name, invitation=str(number)[:16])
+        return granted
 
     def _refuse(self, host: str, reason: str) -> None:
         self.refused += 1

@@ -96,6 +96,17 @@ async def test_new_machine_gets_a_working_certificate_and_all_keys(host: Host, t
     assert {"invitation.redeemed": 1, "invitation.refused": 0} == host.server.counters()
 
 
+@pytest.mark.parametrize("file", ["gossip_keys", "cluster_secret"])
+async def test_unreadable_secret_does_not_use_up_the_invitation_or_the_name(host: Host, file: str) -> None:
+    token, path = host.invite(), getattr(host.folder, file)
+    path.chmod(0o644)
+    with pytest.raises(IdentityError):
+        await redeem(token, "hall", new_request("hall"))
+    path.chmod(0o600)
+
+    assert b"keys" == (await redeem(token, "hall", new_request("hall"))).gossip_keys
+
+
 async def test_new_machine_gets_the_current_address_of_the_inviter(host: Host) -> None:
     host.gossip = "192.0.2.9:7946"
 
