@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final, TypeVar
 
 from crdtmesh.common.entry_keys import page_token, split_entry_key
-from crdtmesh.mirror.journals import AWAY, Journals
+from crdtmesh.mirror.journals import AWAY, PAUSE_S, Journals
 from crdtmesh.mirror.tables import Entry, Tables, is_locked
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.client.watch import WatchEvent
@@ -108,6 +108,16 @@ class Mirror:
         """Returns with the write lock, which is held at least until the caller next waits for something."""
         await when_unlocked(self.tables.begin, self.waiting)
 
+    async def _retrying(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Returns the result of `read`. A mirror that follows retries while the node is unavailable."""
+        while True:
+            try:
+                return await read()
+            except AWAY:
+                if self._patience is None:
+                    raise
+            await asyncio.sleep(PAUSE_S)
+
     async def fill(self) -> None:
         """Fills the tables once, and commits them.
 
@@ -133,7 +143,7 @@ class Mirror:
 
     async def _fill(self) -> None:
         await self.whole.wait()
-        await self._read_actors()
+        await self._retrying(self._read_actors)
         await self._journals.are_read()
 
     async def _commit(self, is_whole: Callable[[], None]) -> None:
@@ -207,7 +217,10 @@ class Mirror:
                     else:
                         await self._take(event, self._shown[part], before)
         except LimitReached:
-            if is_key or len((await self._client.state.page(self._system, text, size=_SPLIT_MIN))[0]) < _SPLIT_MIN:
+            if is_key:
+                raise
+            entries, _ = await self._retrying(lambda: self._client.state.page(self._system, text, size=_SPLIT_MIN))
+            if len(entries) < _SPLIT_MIN:
                 raise
             await self._split(part)
 
@@ -221,13 +234,19 @@ class Mirror:
         prefix, shown = part[0], self._shown.pop(part)
         begun: set[_Part] = set()
         while True:
-            parts = await self._parts(prefix)
+            parts = await self._retrying(lambda: self._parts(prefix))
             is_all = len(parts) == 1 and not begun
             for new in parts - begun:
                 begun.add(new)
                 text, is_key = new
                 had = {e: at for e, at in shown.items() if (e[0] == text if is_key else e[0].startswith(text))}
+                for entry in had:
+                    del shown[entry]
                 self._begin(new, had, is_all=is_all and not is_key)
+            if shown:  # these entries belong to no part, so they were deleted after the watch ended
+                await self._lock()
+                for entry, is_actor in shown.items():
+                    self._remove(entry, is_actor)
             shown = {}
             self._came(part)
             await asyncio.sleep(LOOK_INTERVAL_S)
@@ -287,7 +306,7 @@ class Mirror:
             and not split_entry_key(key)[1]
             and time.monotonic() > self._looked_s + LOOK_INTERVAL_S
         ):
-            await self._read_actors()
+            await self._retrying(self._read_actors)
         return key in self._actors
 
     async def _read_actors(self) -> None:

@@ -1,0 +1,86 @@
+"""A mirror of a scripted node: outages, and deletions while a prefix is split."""
+
+import asyncio
+import base64
+import sqlite3
+from contextlib import closing, suppress
+from types import SimpleNamespace
+
+import pytest
+
+from crdtmesh.mirror import mirror
+from crdtmesh.mirror.tables import Tables
+from crdtmesh.sdk.errors import LimitReached, NotConnected
+
+
+class Node:
+    """A client whose watch of all keys reports `first` and then exceeds the limit, when the node holds `keys`."""
+
+    def __init__(self, first, keys, *, failing=()):
+        self.state = self
+        self.first, self.keys, self.failing = first, keys, list(failing)
+
+    def _fail_once(self, request):
+        if request in self.failing:
+            self.failing.remove(request)
+            raise NotConnected("the node is down")
+
+    async def unary(self, *_):
+        self._fail_once("actors")
+        return SimpleNamespace(actors=[])
+
+    async def page(self, _system, prefix, *, size, token=""):
+        self._fail_once("parts" if size == 1 else "size")
+        start = base64.urlsafe_b64decode(token).decode()
+        return [SimpleNamespace(key=key) for key in self.keys if key.startswith(prefix) and key >= start][:size], ""
+
+    async def watch(self, _system, _key, *, prefix, **_):
+        yield SimpleNamespace(kind="snapshot")
+        for key in [key for key in self.keys if key.startswith(prefix)] if prefix else self.first:
+            yield SimpleNamespace(kind="changed", key=key, type_name="GCounter", value=1)
+        if prefix or self.first:
+            yield SimpleNamespace(kind="complete")
+        if not prefix:
+            raise LimitReached("too many entries")
+        await asyncio.Event().wait()
+
+
+async def follow_until_equal(node):
+    """Follows a node until the table has exactly the node's keys, and returns the mirror's count of entries."""
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
+        following = asyncio.create_task(made.follow(lambda: None))
+        try:
+            async with asyncio.timeout(5):
+                while node.keys != [name for (name,) in database.execute("SELECT name FROM entries ORDER BY 1")]:
+                    assert not following.done()
+                    await asyncio.sleep(0.01)
+        finally:
+            following.cancel()
+            with suppress(asyncio.CancelledError):
+                await following
+        return made.entries
+
+
+@pytest.fixture(autouse=True)
+def _small_limit(monkeypatch):
+    monkeypatch.setattr(mirror, "_SPLIT_MIN", 2)
+
+
+@pytest.mark.parametrize("failing", ["size", "parts", "actors"])
+async def test_following_mirror_retries_a_request_during_an_outage(failing):
+    node = Node([], ["a1", "b1"], failing=[failing])
+
+    assert 2 == await follow_until_equal(node)
+    assert [] == node.failing
+
+
+async def test_single_fill_reports_an_outage():
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database, pytest.raises(NotConnected):
+        await mirror.Mirror(
+            Node([], ["a1", "b1"], failing=["parts"]), "shop", "", Tables(database), decoded=None
+        ).fill()
+
+
+async def test_rows_of_a_prefix_that_was_deleted_just_before_a_split_are_removed():
+    assert 2 == await follow_until_equal(Node(["a1", "c1", "c2"], ["a1", "b1"]))
