@@ -59,8 +59,14 @@ class JsonCommand(click.Command):
     """A command with JSON arguments, for which `-5` is a number and not an option."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Prefixes negative numbers with a space, which JSON ignores. No option begins with a digit."""
-        return super().parse_args(ctx, [f" {arg}" if _NEGATIVE.fullmatch(arg) else arg for arg in args])
+        """Prefixes positional negative numbers with a space, which JSON ignores. No option begins with a digit."""
+        options = [each for each in self.params if isinstance(each, click.Option)]
+        with_value = {name for option in options if not (option.is_flag or option.count) for name in option.opts}
+        padded, is_option_value = [], False
+        for arg in args:
+            padded.append(f" {arg}" if not is_option_value and _NEGATIVE.fullmatch(arg) else arg)
+            is_option_value = not is_option_value and arg in with_value
+        return super().parse_args(ctx, padded)
 
 
 class DefaultGroup(click.Group):

@@ -50,6 +50,15 @@ def test_json_is_an_argument_also_when_it_is_negative(value: str) -> None:
     assert [json.loads(value), 2.0] == json.loads(ran.output)
 
 
+@pytest.mark.parametrize("line", ["--id -5 -7", "--id=-5 -7", "--id -5 --follow -7", "-7 --id -5", "--id -5 -- -7"])
+def test_negative_value_of_an_option_is_unchanged(line: str) -> None:
+    options = [click.Option(["--id"]), click.Option(["--follow"], is_flag=True)]
+    command = JsonCommand("submit", params=[*options, click.Argument(["value"])])
+    parsed = command.make_context("submit", line.split()).params
+
+    assert ("-5", -7) == (parsed["id"], parse_json(parsed["value"]))
+
+
 def test_an_unknown_option_beside_json_names_the_nearest() -> None:
     ran = CliRunner().invoke(_echo, ["5", "--timeuot", "2"])
 
