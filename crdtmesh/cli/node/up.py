@@ -182,11 +182,14 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
 
 def _end_now(config: NodeConfig) -> NoReturn:
     """Exits immediately, like a kill. On a persistent disk, acknowledged writes with `sync` durability survive."""
+    from crdtmesh.common.durations import SYNC_MS
     from crdtmesh.node.data.location import goes_with_node
     from crdtmesh.node.data.store_access import database_in_force
 
     is_lost = database_in_force(config) is None and goes_with_node(config.data_path.resolve())
     data = "what no other node has is lost" if is_lost else "what was acknowledged is on disk"
+    if not is_lost and any(delay_ms != SYNC_MS for _, delay_ms in config.durability_rules):
+        data += ", except for keys with interval or none durability"
     _say(f"ended at once: {data}; calls in flight get no reply, and the other nodes will consider this node dead")
     os._exit(INTERRUPTED)
 
