@@ -497,7 +497,10 @@ class Node:
         self.metrics = Metrics(node=config.name, version=__version__, gauges=self._gauges, counts=self._counts)
         hosts = HttpHosts(
             self._engine,
-            CallbackPolicy(map(AllowedNetwork.parse, config.callback_allow), lambda: views.own_ports(self)),
+            CallbackPolicy(
+                map(AllowedNetwork.parse, config.callback_allow),
+                lambda: views.own_ports(self, self._security.listeners),
+            ),
             Registrations(self._storage.files),
             host=config.user_function_host,
             port=config.user_function_port,

@@ -70,9 +70,9 @@ def listeners(node: Listening, joining: Sequence[str]) -> list[str]:
     ]
 
 
-def own_ports(node: Listening) -> frozenset[int]:
-    """Returns a node's gossip, link, gRPC and HTTP ports. The invitation port is not included."""
-    addresses = node.gossip_address, node.link_address, node.grpc_address, node.http_address
+def own_ports(node: Listening, joining: Sequence[str]) -> frozenset[int]:
+    """Returns the gossip, link, gRPC and HTTP ports, and the invitation port if `joining` holds its address."""
+    addresses = node.gossip_address, node.link_address, node.grpc_address, node.http_address, *joining
     return frozenset(int(address.rpartition(":")[2]) for address in addresses)
 
 

@@ -43,6 +43,11 @@ storage.failed
     The disk refused a write. The node is [read-only](operations/storage.md#read-only) from then on.
   > Free space or fix the disk, then restart the node.
 
+storage.not_locked
+    The file system of the data directory has no locks, as NFS without a lock manager. A second node could open the
+    same store and damage it.
+  > Move the directory to a local disk, or enable locks on the mount.
+
 store.unreachable
     The database that holds the node's store does not answer. Calls wait until it does.
   > Check the database and the network; see `reason`.

@@ -29,7 +29,12 @@ _RETRY_S: Final = 0.05
 
 
 class DirectoryLock:
-    """This process's lock on a data directory, held until `release` or until the process exits."""
+    """This process's lock on a data directory, held until `release` or until the process exits.
+
+    Attributes:
+        is_exclusive: False if the file system can't lock the file `lock`, as NFS without a lock manager. Such a
+            directory opens, as in earlier versions, but a second process may open it too.
+    """
 
     def __init__(self, directory: Path, *, patience_s: float = 0.0) -> None:
         self._held = contextlib.ExitStack()
@@ -37,7 +42,10 @@ class DirectoryLock:
             for path, flags in ((directory / LOCK_NAME, os.O_RDWR | os.O_CREAT), (directory, os.O_RDONLY)):
                 descriptor = os.open(path, flags, 0o600)
                 opened.callback(os.close, descriptor)
-                _take(descriptor, patience_s=_CLEANER_S if path == directory else patience_s)
+                if path == directory:
+                    _take(descriptor, patience_s=_CLEANER_S)
+                else:
+                    self.is_exclusive = _take(descriptor, patience_s=patience_s)
             self._held = opened.pop_all()
 
     def release(self) -> None:
@@ -63,8 +71,8 @@ def lock(directory: Path, *, patience_s: float = 0.0) -> DirectoryLock:
         ) from error
 
 
-def _take(descriptor: int, *, patience_s: float) -> None:
-    """Locks an open file or directory, waiting for up to `patience_s`. Takes no lock if the file system has none.
+def _take(descriptor: int, *, patience_s: float) -> bool:
+    """Locks an open file or directory, waiting for up to `patience_s`. Returns False if the file system can't lock it.
 
     Raises:
         BlockingIOError: another process holds the lock.
@@ -81,6 +89,6 @@ def _take(descriptor: int, *, patience_s: float) -> None:
             # NFS can only lock descriptors that are open for writing, which a directory never is.
             if error.errno not in NO_FLOCK:
                 raise
-            return
+            return False
         else:
-            return
+            return True

@@ -155,12 +155,16 @@ def drafted(path: Path, meta: StoreMeta, *, suffix: str) -> Iterator[sqlite3.Con
     sync_names(path.parent)
 
 
-def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
-    """Reads the meta table without changing the directory. With `is_locked`, also checks the log for lost commits.
+def read_meta(path: Path, *, is_locked: bool = False, checks_log: bool = True) -> StoreMeta:
+    """Reads the meta table without changing the store.
 
     After a crash the main file alone may be incomplete, because a power failure or a full disk may have interrupted a
-    checkpoint. It is then read together with the write-ahead log, for which SQLite creates an index file. That index
-    file is removed again if it did not exist before.
+    checkpoint. It is then read together with the write-ahead log, for which SQLite creates an index file.
+
+    Args:
+        is_locked: whether the caller holds the directory lock. Only then is an index file that did not exist before
+            removed again, because without the lock it may belong to a node that started during the read.
+        checks_log: with `is_locked`, whether to check the log for lost commits.
     """
     log, index = log_of(path), _index_of(path)
     has_log = log.exists() and log.stat().st_size > 0
@@ -171,14 +175,15 @@ def read_meta(path: Path, *, is_locked: bool = False) -> StoreMeta:
         )
         try:
             values = dict(connection.execute("SELECT name, value FROM meta"))
-            if is_locked:  # otherwise another process may be writing to the log
+            if is_locked and checks_log:  # without the lock, another process may be writing to the log
                 taken = frames_taken(index) if has_log else 0
                 if has_log:
                     check_log(log, taken)
                 check_end(log, noted_in(before or b""), taken)
         finally:
             connection.close()
-            if before is None and index.exists():  # on a read-only disk, deleting even a missing file fails
+            # On a read-only disk, deleting even a missing file fails.
+            if is_locked and before is None and index.exists():
                 index.unlink()
         return StoreMeta(
             node=values["node"],

@@ -155,7 +155,8 @@ def restore_database(
         copy = stack.enter_context(_copy_of(file, options.node, options.cluster, options.keys))
         if has_store := path.exists():
             stack.callback(lock(directory).release)
-            check_meta(read_meta(path), node=options.node, cluster=options.cluster, where=str(directory))
+            meta = read_meta(path, is_locked=True, checks_log=False)
+            check_meta(meta, node=options.node, cluster=options.cluster, where=str(directory))
             if moved.exists():
                 raise StoreExists(f"{moved} is left from an earlier move; delete it, or move it away")
         copied = write_database_copy(copy, options, replaces=replaces)

@@ -113,7 +113,7 @@ def _resting_node(directory: Path, config: NodeConfig) -> tuple[str, Path] | Non
             return None
         held = lock(directory)
         try:
-            meta = read_meta(directory / DATABASE_NAME)
+            meta = read_meta(directory / DATABASE_NAME, is_locked=True, checks_log=False)
         finally:
             held.release()
     except (StorageError, OSError):  # it may belong to another user

@@ -96,7 +96,10 @@ class NodeStorage:
     def _open_file(self, completed: Completion) -> None:
         config = self.config
         options = SqliteOptions(directory=config.data_path, node=config.name, cluster=config.cluster, keys=self._keys)
-        self._opened(SqliteStore(options, completed))
+        store = SqliteStore(options, completed)
+        self._opened(store)
+        if not store.is_exclusive:
+            logs.event(_LOG, logging.WARNING, "storage.not_locked", directory=str(config.data_path))
         if config.database is not None:
             flags = _flags(config, config.database)
             self._warn(Condition.STORE_NOT_MOVED, directory=config.data_path, url=config.database, flags=flags)

@@ -181,3 +181,26 @@ def test_a_backup_of_a_killed_node_does_not_hide_that_its_log_is_damaged(crashed
     assert not (tmp_path / "file").exists()
     with pytest.raises(CorruptRecord, match="acknowledged"):
         rows(crashed)
+
+
+def test_an_unlocked_read_keeps_the_index_of_a_node_that_starts_meanwhile(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    earlier, starting = (SqliteStore(options(tmp_path), lambda seq, error: None) for _ in range(2))
+    earlier.open()
+    earlier.close()
+    index, connect = tmp_path / f"{DATABASE_NAME}-shm", sqlite3.connect
+    assert not index.exists()
+
+    def start_and_connect(*arguments, **keywords):
+        monkeypatch.undo()
+        starting.open()
+        assert index.exists()
+        return connect(*arguments, **keywords)
+
+    monkeypatch.setattr(sqlite3, "connect", start_and_connect)
+    try:
+        read_meta(tmp_path / DATABASE_NAME)
+        assert index.exists()
+    finally:
+        starting.close()

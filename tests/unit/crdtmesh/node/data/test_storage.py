@@ -1,6 +1,9 @@
 """A node's storage on SQLite: its keys, its small files, and the settings that it refuses."""
 
 import base64
+import errno
+import os
+import stat
 import time
 
 import pytest
@@ -12,6 +15,7 @@ from crdtmesh.identity.keys import encode_keys, key_id
 from crdtmesh.node.cores import make_replica
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.data.store_access import DatabaseNote, storage_keys
+from crdtmesh.persistence import directory_lock
 from crdtmesh.persistence.node_files import RUNS
 
 KEY, OTHER = b"k" * 32, b"o" * 32
@@ -87,3 +91,18 @@ def test_node_of_a_database_does_not_start_empty_when_the_setting_is_forgotten(t
     with pytest.raises(ConfigError, match=f"keeps its state in {DATABASE}"):
         NodeStorage(config_in(tmp_path))
     assert NodeStorage(config_in(tmp_path, store="sqlite")).location.endswith("state.sqlite3")
+
+
+@pytest.mark.parametrize(("file_locks", "warnings"), [(True, 0), (False, 1)])
+async def test_node_starts_on_nfs_and_warns_if_files_cannot_be_locked(
+    tmp_path, monkeypatch, caplog, file_locks, warnings
+):
+    def lock_file(descriptor, *, wait):
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            raise OSError(errno.EBADF, "Bad file descriptor")
+        if not file_locks:
+            raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(directory_lock, "lock_file", lock_file)
+    (await opened(config_in(tmp_path))).close()
+    assert warnings == caplog.messages.count("storage.not_locked")

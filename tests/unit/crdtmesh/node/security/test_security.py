@@ -6,6 +6,7 @@ import os
 import resource
 import secrets
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.keys import parse_keys
 from crdtmesh.node.security import security
 from crdtmesh.node.security.security import EXPIRY_WARNING_DAYS, NodeSecurity
+from crdtmesh.node.views import own_ports
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 
 EXPOSED = "192.0.2.1"
@@ -294,3 +296,15 @@ def test_a_certificate_open_to_others_is_still_read_but_keys_are_not(machine: Ma
 
     with pytest.raises(IdentityError, match="chmod 600"):
         machine.node()
+
+
+async def test_own_ports_include_the_invitation_port_once_it_is_open(machine: Machine) -> None:
+    machine.whole()
+    secured = machine.node()
+    node = SimpleNamespace(gossip_address="a:1", link_address="a:2", grpc_address="a:3", http_address="a:4")
+    assert {1, 2, 3, 4} == own_ports(node, secured.listeners)
+    await secured.start(lambda: "[::1]:1", lambda _: False, trust_changed=lambda: None)
+    try:
+        assert {1, 2, 3, 4, secured._join_port} == own_ports(node, secured.listeners)
+    finally:
+        await secured.aclose()
