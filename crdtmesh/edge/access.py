@@ -303,8 +303,8 @@ class Access:
 
     @property
     def limits_calls(self) -> bool:
-        """Whether there are policies, or the TCP ports require credentials."""
-        return bool(self.policies) or not self.is_open
+        """Whether the current caller's calls need `check_call`. On an open port, a proxied caller is not local."""
+        return bool(self.policies) or not self.is_open or current() is not LOCAL
 
     @contextmanager
     def lasting(self, end: Callable[[], object]) -> Iterator[None]:

@@ -213,7 +213,7 @@ def _limits(name: str, text: str) -> tuple[tuple[str, int], ...]:
         limits = {str(action): int(limit) for action, limit in json.loads(text)}
         if all(1 <= limit <= LIMIT_MAX for limit in limits.values()):
             return tuple(sorted(limits.items()))
-    except (ValueError, TypeError, RecursionError):
+    except (ValueError, TypeError, OverflowError, RecursionError):
         pass
     raise RegistrationRefused(f'actor {name!r:.64}: tag {LIMITS_TAG} of [["encode", 2]] expected, got {text!r:.64}')
 

@@ -87,8 +87,8 @@ class AnswerWatches:
     ) -> protocol_pb2.InvocationResponse:
         """Makes one call and returns its response. A failure ends the watch."""
         invoked = await self._api.invoke(request, system=self._system)
-        if invoked.failure is not None:
-            raise Failed(invoked.failure.code, invoked.failure.message, invoked.failure.outcome)
+        if (failure := invoked.failure) is not None:
+            raise Failed(failure.code, failure.message, failure.outcome, refusal=failure.refusal)
         return invoked.response
 
     def _begin_last_call(self, request: protocol_pb2.InvocationRequest) -> None:

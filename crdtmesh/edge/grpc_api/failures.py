@@ -19,6 +19,7 @@ from crdtmesh.replication.errors import LimitExceeded, ReplicationError
 from crdtmesh.replication.watch.watches import WatchRefused
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RuntimeRefusal
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.wire.columns import MalformedBatch
 
 S = TypeVar("S")
 
@@ -32,6 +33,7 @@ _CODES: Final[dict[type[Exception], ErrorCode]] = {
     LevelInvalid: ErrorCode.INVALID_REQUEST,
     CronInvalid: ErrorCode.INVALID_REQUEST,
     IdentityError: ErrorCode.INVALID_REQUEST,
+    MalformedBatch: ErrorCode.INVALID_REQUEST,
     CrdtError: ErrorCode.INVALID_OPERATION,
 }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Final
 
 from crdtmesh.common.call_metadata import UPCAST_ACTION
@@ -151,15 +152,14 @@ async def _awaited(
     """Waits for the next events. Returns an empty page if none arrive in time."""
     selection = Selection(system=key.system, key=key.key, prefix="", type_name=key.type_name)
     stream = engine.watches.open(selection, interval_ns=0, token="")
-    page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)
     try:
-        async with asyncio.timeout(min(request.wait_ms, WAIT_MS_MAX) / 1_000):
-            while not page.events:
-                await stream.next()
-                stream.done()
-                page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)
-    except TimeoutError:
-        pass
+        page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(min(request.wait_ms, WAIT_MS_MAX) / 1_000):
+                while not page.events:
+                    await stream.next()
+                    stream.done()
+                    page = await _confirmed(engine, pending, key, request.after, most, timeout_ms)
     finally:
         stream.close()
     return page

@@ -115,6 +115,11 @@ class _Health(health.aio.HealthServicer):  # type: ignore[misc]  # it has no typ
         self._names[service] = None
         await super().set(service, status)
 
+    async def serve_only(self, services: Sequence[str]) -> None:
+        """Reports every known service that is not in `services` as not serving."""
+        for name in self._names.keys() - services:
+            await self.set(name, health_pb2.HealthCheckResponse.NOT_SERVING)
+
     async def List(self, request: Any, context: Any) -> Any:  # noqa: N802 - the protocol's name
         """Returns the status of all services."""
         asked = {name: health_pb2.HealthCheckRequest(service=name) for name in self._names}
@@ -289,10 +294,12 @@ class GrpcServer:
         self._reflection.current = reflection.aio.ReflectionServicer(names, pool=_Pools(*pools))
 
     async def set_serving(self, *, serving: bool) -> None:
-        """Sets whether health checks report the node as serving."""
+        """Sets whether health checks report the node as serving. Services that a reload removed are not serving."""
         self._spawn_health.is_serving = self._is_serving = serving
         status = health_pb2.HealthCheckResponse.SERVING if serving else health_pb2.HealthCheckResponse.NOT_SERVING
-        for name in ("", *self._names, *(() if self._changing is None else self._changing.names)):
+        names = ("", *self._names, *(() if self._changing is None else self._changing.names))
+        await self._health.serve_only(names)
+        for name in names:
             await self._health.set(name, status)
 
     def dismiss(self) -> None:

@@ -114,14 +114,18 @@ class HttpHost:
         """Offers the actors that the user function has registered, in addition to those it registered earlier.
 
         Raises:
-            RegistrationRefused: one of the actors can't be used; nothing was changed.
+            RegistrationRefused: one of the actors can't be used. Restored actors that were withdrawn for this
+                registration are offered again as soon as the user function is reachable.
         """
+        was_offered = self._id is not None
         old = self._take_restored({definition.address.system for definition in definitions})
         try:
             self._open(definitions)
         except RegistrationRefused:
             self._definitions.update(old)
             self._restored.update(old)
+            if was_offered and self._id is None:
+                self._probing = self._loop.create_task(self._probe_until_back(0.0))
             raise
         self._definitions.update((definition.address, definition) for definition in definitions)
         self._target = target

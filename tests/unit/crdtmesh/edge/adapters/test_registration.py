@@ -8,7 +8,7 @@ from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire.gen.spawn.actors.actor_pb2 import NAMED, Actor, Channel
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ERROR, OK, RegistrationRequest
-from crdtmesh.wire.tags import CRON_TAG, REVISIONS_TAG, TYPE_TAG
+from crdtmesh.wire.tags import CRON_TAG, LIMITS_TAG, REVISIONS_TAG, TYPE_TAG
 
 
 def request(**actors: Actor) -> RegistrationRequest:
@@ -187,3 +187,13 @@ def test_channel_in_neither_encoding_is_refused(group: bytes) -> None:
 def test_responses_have_the_fields_that_sdks_expect() -> None:
     assert (OK, ACCEPTED) == (accepted().status.status, accepted().status.message)
     assert (ERROR, "no") == (refused("no").status.status, refused("no").status.message)
+
+
+@pytest.mark.parametrize("limit", ["1e999", "-Infinity", "NaN"])
+def test_limit_that_is_not_finite_is_refused(limit: str) -> None:
+    actor = Actor()
+    actor.actions.add(name="encode")
+    actor.metadata.tags[LIMITS_TAG] = f'[["encode", {limit}]]'
+
+    with pytest.raises(RegistrationRefused, match=LIMITS_TAG):
+        definitions_from(request(render=actor))

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 import grpc.aio
@@ -17,6 +18,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.failures import Failed, answering
+from crdtmesh.edge.grpc_api.pubsub import Messages
 from crdtmesh.edge.grpc_api.server import POLL_S, POLLS_MAX, GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, state_pb2, state_pb2_grpc
@@ -124,5 +126,47 @@ async def test_refused_request_is_freed_with_its_call(tmp_path: Path, is_stream:
             call = stub.Watch(state_pb2.WatchStateRequest()) if is_stream else stub.Get(state_pb2.GetStateRequest())
             assert grpc.StatusCode.INVALID_ARGUMENT == await call.code()
             await refusing.is_freed.wait()
+    finally:
+        await server.stop(grace_s=0)
+
+
+@answering
+class Consuming(actors_pb2_grpc.ActorsServicer):
+    """Serves `Consume` on a fake node."""
+
+    async def Consume(self, requests: Any, context: Any) -> None:  # noqa: N802 - the name is the protocol's
+        pending = Mock(request=AsyncMock(return_value=("", b"")))
+        await Messages(Mock(), pending, Access("home"), system="shop").consume(requests, context)
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+async def test_unparsable_consume_message_is_a_client_error(tmp_path: Path, is_first: bool) -> None:
+    service = Service(ACTORS, partial(actors_pb2_grpc.add_ActorsServicer_to_server, Consuming()))
+    server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"))
+    await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "n.sock")
+    valid = [] if is_first else [actors_pb2.ConsumeBatch(topic="orders", name="billing").SerializeToString()]
+    try:
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel, asyncio.timeout(10):
+            call = channel.stream_stream(f"/{ACTORS}/Consume")()
+            for message in (*valid, b"\xff"):
+                await call.write(message)
+            assert grpc.StatusCode.INVALID_ARGUMENT == await call.code()
+    finally:
+        await server.stop(grace_s=0)
+
+
+async def test_service_that_a_reload_removed_is_not_serving(tmp_path: Path) -> None:
+    changing = Mock(names=["shop.Cart", "shop.Till"])
+    server = GrpcServer([], on_rejected=lambda *_: None, access=Access("home"), changing=changing)
+    await server.start(host="127.0.0.1", port=0, socket_path=tmp_path / "n.sock")
+    try:
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+            check = health_pb2_grpc.HealthStub(channel).Check
+            for names in (["shop.Till"], ["shop.Cart"]):
+                changing.names = names
+                await server.services_changed()
+                for name in ("", "shop.Cart", "shop.Till"):
+                    answer = await check(health_pb2.HealthCheckRequest(service=name))
+                    assert (answer.SERVING if name in ("", *names) else answer.NOT_SERVING) == answer.status
     finally:
         await server.stop(grace_s=0)

@@ -7,10 +7,13 @@ import threading
 from collections.abc import Callable
 from typing import Any, cast
 
+import pytest
+
 from crdtmesh.edge.user_functions.addresses import Target
 from crdtmesh.edge.user_functions.host import HttpHost
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.definition import ActorDefinition
+from crdtmesh.runtime.errors import ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import StateUpdate, TurnColumns
 from crdtmesh.wire.gen.spawn.actors.protocol_pb2 import ActorInvocationResponse
 
@@ -155,3 +158,29 @@ async def test_large_state_is_encoded_for_a_user_function_in_a_thread() -> None:
     assert threading.get_ident() not in entry.readers
     host.close()
     function.stop()
+
+
+async def test_restored_actors_are_offered_again_after_a_refused_registration() -> None:
+    restored, invalid = (ActorDefinition(address=ActorAddress("shop", name)) for name in ("till", "invalid"))
+    offers: list[Any] = []
+
+    class Refusing(Engine):
+        def open_host(self, sink: Any, definitions: Any, *, keeps_state: bool) -> int:
+            if invalid in definitions:
+                raise RegistrationRefused("invalid")
+            offers.append(definitions)
+            return super().open_host(sink, definitions, keeps_state=keeps_state)
+
+    function, engine = Function(), Refusing()
+    await function.start()
+    target = Target("127.0.0.1", function.port, ("127.0.0.1",))
+    host = HttpHost(cast("Any", engine), target, on_callback=lambda outcome, took_s: None)
+    host.expect([restored])
+    await until(lambda: engine.is_offered)
+    with pytest.raises(RegistrationRefused):
+        host.offer(target, [invalid])
+    await until(lambda: engine.is_offered)
+    assert [[restored], [restored]] == offers
+    host.close()
+    function.stop()
+    await until(lambda: not function.connections)
