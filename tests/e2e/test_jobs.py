@@ -144,4 +144,5 @@ async def test_synchronous_client_supports_jobs(mesh: Client) -> None:
             job = client.submit("media", "render", "block", 0.6)
             return [str(step) for step in job.progress()] + [client.job(job.id).result(), job.status().phase]
 
+    await mesh.invoke("media", "render", "names_so_far")  # `address` is None until the client has connected
     assert ["50 % crdtmesh job", "crdtmesh job", "done"] == await asyncio.to_thread(script)

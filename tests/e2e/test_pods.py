@@ -69,7 +69,8 @@ class Pods:
 
     async def _begin(self, number: int) -> None:
         if number == len(self._machines):
-            self._machines.append(Machine.make(self._folder / f"crdtmesh-{number}", cluster=self._folder.name))
+            # The cluster's name is short because it is part of the socket's path, which has at most 107 bytes.
+            self._machines.append(Machine.make(self._folder / f"crdtmesh-{number}", cluster="pods"))
         pod = self._machines[number]
         first = self._machines[:VOTERS]
         pod.environment.update(
