@@ -69,8 +69,7 @@ class Pods:
 
     async def _begin(self, number: int) -> None:
         if number == len(self._machines):
-            # The cluster's name is short because it is part of the socket's path, which has at most 107 bytes.
-            self._machines.append(Machine.make(self._folder / f"crdtmesh-{number}", cluster="pods"))
+            self._machines.append(Machine.make(self._folder / f"crdtmesh-{number}", cluster=self._folder.name))
         pod = self._machines[number]
         first = self._machines[:VOTERS]
         pod.environment.update(
@@ -125,9 +124,10 @@ async def pass_on(source: asyncio.StreamReader, target: asyncio.StreamWriter) ->
 
 
 @pytest.fixture
-async def pods(tmp_path: Path) -> AsyncIterator[Pods]:
-    print(f"logs in {tmp_path}")
-    made = Pods(tmp_path)
+async def pods(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Pods]:
+    folder = tmp_path_factory.mktemp("pods")  # short, because the path of a socket has at most 107 bytes
+    print(f"logs in {folder}")
+    made = Pods(folder)
     try:
         yield made
     finally:
