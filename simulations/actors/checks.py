@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.runtime.registry.claims import READ_STALENESS_NS, REVALIDATE_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import asks_by_actor
@@ -47,6 +48,12 @@ def nothing_lost(book: ActorHistory, history: History, finals: Finals) -> list[s
     ]
 
 
+def _retried_after_expiry(book: ActorHistory) -> set[int]:
+    """Returns the calls that ran again when, by the clock of their node, their operation id had expired."""
+    first_ms = {run.ask: run.wall_ms for run in reversed(book.runs)}
+    return {run.ask for run in book.runs if run.wall_ms - first_ms[run.ask] >= OPERATION_ID_MS}
+
+
 def nothing_invented(book: ActorHistory, history: History, finals: Finals) -> list[str]:
     """A call that was refused as not applied is not in the state, and no immediate call is there twice.
 
@@ -55,14 +62,16 @@ def nothing_invented(book: ActorHistory, history: History, finals: Finals) -> li
     del history
     failures = []
     refused = {ask.number for ask in book.asks if ask.outcome is Outcome.FAILED}
+    # With two voters, one wrong clock is half of the clocks, and may expire an operation id before its retry.
+    expired = _retried_after_expiry(book) if len(finals) <= 2 else set()
     for node, actors in finals.items():
         for name, kept in actors.items():
             if name == CHIME:
                 continue  # its state holds no call numbers
             wrong = sorted(refused.intersection(kept.state))
             failures += [f"ask {number} of {name} failed and has its effect on {node}" for number in wrong]
-            later = {ask.number for ask in book.asks if ask.later_ms}
-            twice = [number for number, count in Counter(kept.state).items() if count > 1 and number not in later]
+            may_repeat = {ask.number for ask in book.asks if ask.later_ms} | expired
+            twice = [number for number, count in Counter(kept.state).items() if count > 1 and number not in may_repeat]
             failures += [f"ask {number} of {name} is in its state twice on {node}" for number in twice]
     return failures
 
