@@ -59,8 +59,10 @@ class OutboxRelay:
             if not any(call.name.startswith(name) for call in to_relay):
                 self._replies.end_held(turn)
             elif has_moved[turn.activation]:
-                turn.run = None
+                turn.run, own_write = None, turn.stamp
                 self._replies.hold_seen(turn.activation, turn, turn.type_url, turn.payload, now_ns=now_ns)
+                # The turn's outcome depends on its own write. If only the move is lost, the next activation repeats it.
+                turn.stamp = own_write
             else:
                 self._replies.in_doubt.append(turn)
 

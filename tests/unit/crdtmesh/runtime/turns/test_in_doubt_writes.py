@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -47,3 +48,28 @@ def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     wait(mesh, 8)
     assert b"1x" == writer.reply(call).payload
     assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
+
+
+def test_confirmed_turn_succeeds_if_only_the_relay_of_its_outbox_calls_is_lost(monkeypatch):
+    mesh = Cluster()
+    for node in mesh.nodes.values():
+        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    writer = mesh.nodes["a"]
+    mesh.add("a", "1")
+    move = OutboxRelay._move
+
+    def move_in_a_partition(relay, *arguments):
+        monkeypatch.undo()
+        mesh.hold("ab", "ac")
+        return move(relay, *arguments)
+
+    monkeypatch.setattr(OutboxRelay, "_move", move_in_a_partition)
+    call = mesh.call("a")
+    answer(mesh.hosts["a"], "x", TurnEffects((), OpaqueState("t", b"1x"), asks(writer, ECHO)))
+    mesh.advance(1)
+    mesh.late.clear()  # the messages that carry the move are lost
+    mesh.cut("ab", "ac")
+    mesh.add("b", "y")
+    mesh.join("ab", "ac")
+    wait(mesh, 8)
+    assert ("1xy", b"1x") == (mesh.seen("a"), writer.reply(call).payload)
