@@ -33,7 +33,7 @@ def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
-    """Rule `anew`: a node that gave up its own mesh counts toward quorum only after catching up with its new mesh."""
+    """A node that gave up its own mesh counts toward quorum only after catching up with its new mesh."""
     given_way: set[Recovery] = set()
 
     def reset(self: Recovery) -> None:
