@@ -93,6 +93,16 @@ class BroadcastQueue:
             room_bytes -= size
             picked.append(self._by_ticket[Ticket(-negative_ticket)])
             index += 1
+        return self._transmit(picked, limit)
+
+    def pick_larger(self, size_bytes: int, *, limit: int) -> list[bytes]:
+        """Selects all messages of more than `size_bytes`, and counts one transmission for each, as `pick` does.
+
+        Complexity: O(queued).
+        """
+        return self._transmit([item for item in self._by_ticket.values() if len(item.message) > size_bytes], limit)
+
+    def _transmit(self, picked: list[_Item], limit: int) -> list[bytes]:
         for item in picked:
             if item.transmits + 1 >= limit:
                 self._drop(item)

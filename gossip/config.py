@@ -15,7 +15,7 @@ from gossip.security import LABEL_SIZE_BYTES_MAX, Keyring
 NANOSECONDS = 1_000_000_000
 
 PACKET_SIZE_BYTES_MIN = 768
-"""The smallest allowed packet size. An alive message with the longest name and metadata needs about 850 bytes."""
+"""The smallest allowed packet size. It holds any probe, unless both the label and the names are near their limits."""
 
 
 def to_ns(seconds: float) -> int:
@@ -105,7 +105,11 @@ class SwimConfig:
     """
 
     packet_size_bytes_max: int = 1_400
-    """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers."""
+    """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers.
+
+    A membership update takes up to 843 bytes. If it does not fit, it spreads by push/pull, which costs more. A probe
+    can't be split, so it may exceed a limit below 927 if the label and both names are near their 255 bytes.
+    """
     stream_size_bytes_max: int = 4 * 1024 * 1024
     """Maximum size of one stream. A member's entry takes up to 850 bytes, and 10,000 typical members need 2.5 MB."""
     streams_max: int = 128

@@ -19,11 +19,16 @@ class Disseminator:
     """Sends queued updates to random members while there are any.
 
     Args:
+        exchange: starts a push/pull with a random member.
         finished: called after a gossip tick with the tickets of updates that were sent often enough or replaced.
     """
 
-    def __init__(self, kernel: Kernel, *, finished: Callable[[list[Ticket]], None]) -> None:
+    def __init__(
+        self, kernel: Kernel, *, exchange: Callable[[], None], finished: Callable[[list[Ticket]], None]
+    ) -> None:
         self._kernel = kernel
+        self._exchange = exchange
+        self._has_oversized = False
         self._finished = finished
         self._interval_ns = to_ns(kernel.config.gossip_interval_s)
         self._phase_ns = kernel.now_ns + kernel.rng.randrange(self._interval_ns)
@@ -32,7 +37,9 @@ class Disseminator:
     def spread(self, claim: Alive | Suspect | Dead) -> Ticket:
         """Queues a membership update for gossip, replacing any queued update about the same node."""
         self.wake()
-        return self._kernel.updates.put(encode(claim), key=claim.node)
+        message = encode(claim)
+        self._has_oversized |= len(message) > self._kernel.message_room_bytes
+        return self._kernel.updates.put(message, key=claim.node)
 
     def wake(self) -> None:
         """Arms the gossip timer, which does not run while nothing is queued."""
@@ -47,10 +54,24 @@ class Disseminator:
         for member in kernel.members.sample(kernel.config.gossip_nodes, self._should_gossip_to):
             if not kernel.send_updates(member):
                 break
+        if self._has_oversized and any(map(kernel.is_other_alive, kernel.members)):
+            self._spread_oversized()
         if (kernel.updates or kernel.user_messages) and len(kernel.members) > 1:
             self.wake()
         kernel.user_messages.take_finished()
         self._finished(kernel.updates.take_finished())
+
+    def _spread_oversized(self) -> None:
+        """Spreads the updates that fit no packet by one push/pull, which counts as a transmission of each.
+
+        A push/pull carries the whole table, so the number of transmissions does not grow with the cluster. The
+        periodic push/pull reaches the few members that this misses.
+        """
+        kernel = self._kernel
+        picked = kernel.updates.pick_larger(kernel.message_room_bytes, limit=kernel.config.retransmit_multiplier)
+        self._has_oversized = bool(picked)
+        if picked:
+            self._exchange()
 
     def _should_gossip_to(self, member: Member) -> bool:
         """Whether to gossip to a member: other running members, and recently dead ones so that they can refute."""

@@ -17,7 +17,7 @@ from gossip.identity import Endpoint, NodeName
 from gossip.members import Member, MemberTable
 from gossip.messages import Message
 from gossip.outputs import Event, Outgoing, PacketRejected, SendDatagram, StreamId
-from gossip.packets import COMPOUND_PARTS_MAX, Entropy, PacketLayers
+from gossip.packets import COMPOUND_PARTS_MAX, CRC_OVERHEAD_BYTES, Entropy, PacketLayers, compound
 from gossip.security import VERSION_PADDED, VERSION_PLAIN
 from gossip.timers import Timers
 from gossip.versions import PROTOCOL_CRC, protocol_max
@@ -110,8 +110,17 @@ class Kernel:
     # --- packets
 
     def send(self, destination: Endpoint, parts: list[bytes], *, crc: bool = False) -> None:
-        """Sends encoded messages in one packet."""
-        self.outgoing.append(SendDatagram(destination, self.layers.seal(parts, crc=crc)))
+        """Sends encoded messages in one packet, or in one packet each if together they exceed the size limit.
+
+        The checksum is optional in the protocol, so a packet that has no room for it is sent without it.
+        """
+        spare_bytes = self.config.packet_size_bytes_max - self.layers.overhead_bytes - len(compound(parts))
+        if spare_bytes < 0 and len(parts) > 1:
+            for part in parts:
+                self.send(destination, [part], crc=crc)
+            return
+        datagram = self.layers.seal(parts, crc=crc and spare_bytes >= CRC_OVERHEAD_BYTES)
+        self.outgoing.append(SendDatagram(destination, datagram))
 
     def send_direct(self, destination: Endpoint, message: Message) -> None:
         """Sends a message, and piggybacks updates on it if the endpoint belongs to a member.
@@ -165,8 +174,8 @@ class Kernel:
         return parts
 
     @property
-    def user_message_room_bytes(self) -> int:
-        """The longest user message that can ever be sent in a packet, its type byte included."""
+    def message_room_bytes(self) -> int:
+        """The size of the largest update or user message that fits in a packet, its type byte included."""
         return self._packet_room - _PART_OVERHEAD_BYTES
 
     # --- numbers

@@ -44,6 +44,7 @@ Without this limit, 64 KiB could hold 32,000 empty parts, each of which would be
 """
 
 _CRC_HEADER = struct.Struct(">BI")
+CRC_OVERHEAD_BYTES = _CRC_HEADER.size
 
 Entropy = Callable[[int], bytes]
 

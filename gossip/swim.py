@@ -100,7 +100,7 @@ class Swim:
         self._timers = self._kernel.timers
         self._members = self._kernel.members
         self._leave_ticket: Ticket | None = None
-        self._disseminator = Disseminator(self._kernel, finished=self._on_updates_sent)
+        self._disseminator = Disseminator(self._kernel, exchange=self._sync_any, finished=self._on_updates_sent)
         self._refuter = Refuter(self._kernel, self._disseminator)
         self._synchronizer = Synchronizer(self._kernel, exchange=self._sync)
         self._rules = Rules(
@@ -306,19 +306,26 @@ class Swim:
         self._disseminator.wake()
         return ticket
 
+    @property
+    def payload_size_bytes_max(self) -> int:
+        """The size of the largest application message that fits in a packet."""
+        return self._kernel.message_room_bytes - 1
+
     def _user_message(self, payload: bytes) -> bytes:
-        message = encode(User(payload))
-        if len(message) > self._kernel.user_message_room_bytes:
+        if len(payload) > self.payload_size_bytes_max:
             raise BroadcastTooLarge(
-                f"a message of {len(payload)} bytes exceeds the {self._kernel.user_message_room_bytes - 1} that fit "
+                f"a message of {len(payload)} bytes exceeds the {self.payload_size_bytes_max} that fit "
                 f"a packet of packet_size_bytes_max={self._config.packet_size_bytes_max}; raise it or send less"
             )
-        return message
+        return encode(User(payload))
 
     # --- messages
 
     def _sync(self, endpoint: Endpoint) -> None:
         self._exchanges.push_pull(endpoint, purpose=Purpose.SYNC)
+
+    def _sync_any(self) -> None:
+        self._synchronizer.exchange_with_random_member()
 
     def _on_stream_ack(self, sequence: int) -> None:
         self._prober.on_stream_ack(sequence)
@@ -349,7 +356,7 @@ class Swim:
             TimerKind.GOSSIP: lambda _, __: self._disseminator.on_gossip(),
             TimerKind.PUSH_PULL: lambda _, __: self._synchronizer.on_period(),
             TimerKind.RECONNECT: lambda _, __: self._synchronizer.on_reconnect(),
-            TimerKind.CONFLICT: lambda _, __: self._synchronizer.exchange_with_random_member(),
+            TimerKind.CONFLICT: lambda _, __: self._sync_any(),
             TimerKind.STREAM: lambda stream, _: self._exchanges.on_timeout(stream),
             TimerKind.REFUTE: lambda _, __: self._refuter.on_deferred(),
             TimerKind.LEAVE: lambda _, __: self._end_leave(is_complete=False),

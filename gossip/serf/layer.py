@@ -257,7 +257,7 @@ class Serf:
         """
         message = EventMessage(self._event_clock.time, name, payload, can_coalesce)
         data = encode(message)
-        check_size("event", data, self._config.event_size_bytes_max)
+        check_size("event", data, min(self._config.event_size_bytes_max, self._swim.payload_size_bytes_max))
         self._event_clock.increment()
         self._ring.add(message.time, (name, payload), clock=self._event_clock.time)
         self._events.append(UserEvent(name, payload, message.time, can_coalesce))
@@ -449,7 +449,7 @@ class Serf:
             if self._has_plausible_time(event):
                 self._on_user_event(event)
         if state.extra:
-            self._events.append(UserState(state.extra))
+            self._events.append(UserState(state.extra, is_join=is_join))
 
     def _set_clocks(self, state: State, *, is_join: bool) -> bool:
         """Advances our Lamport clocks to those of a peer. Returns False if the peer's times are implausible.

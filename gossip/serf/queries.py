@@ -52,6 +52,7 @@ class Queries:
         self._swim_config = swim_config
         self._statuses = statuses
         self._emit = emit
+        self._response_size_bytes_max = min(config.response_size_bytes_max, swim.payload_size_bytes_max)
         self._ring: Ring[int] = Ring()
         self._pending: dict[QueryId, _Pending] = {}
         self.clock = LamportClock()
@@ -86,7 +87,7 @@ class Queries:
             payload=payload,
         )
         data = encode(message)
-        check_size("query", data, self._config.query_size_bytes_max)
+        check_size("query", data, min(self._config.query_size_bytes_max, self._swim.payload_size_bytes_max))
         self.clock.witness(message.time)
         self._ring.add(message.time, number, clock=self.clock.time)
         query = (message.time, number)
@@ -144,18 +145,25 @@ class Queries:
             deadline_ns=now_ns + message.timeout_ns,
         )
         if message.wants_ack:
-            self._send(query, is_ack=True, payload=b"", now_ns=now_ns)
+            self._send_or_report(query, is_ack=True, payload=b"", now_ns=now_ns)
         if not message.name.startswith(INTERNAL):
             self._emit(query)
             return
         payload = self._internal_answer(message)
         if payload is not None:
-            self._send(query, is_ack=False, payload=payload, now_ns=now_ns)
+            self._send_or_report(query, is_ack=False, payload=payload, now_ns=now_ns)
+
+    def _send_or_report(self, query: Query, *, is_ack: bool, payload: bytes, now_ns: int) -> None:
+        """Sends the layer's own response. Emits `PacketRejected` if it is too large, because input never raises."""
+        try:
+            self._send(query, is_ack=is_ack, payload=payload, now_ns=now_ns)
+        except BroadcastTooLarge as error:
+            self._refuse(RejectReason.TOO_LARGE, query.asker, f"cannot respond to a query: {error}")
 
     def _internal_answer(self, message: QueryMessage) -> bytes | None:
         if message.name in keys.NAMES:
             local = self._swim.local
-            room = self._config.response_size_bytes_max - len(name_bytes(local.name)) - 64
+            room = self._response_size_bytes_max - len(name_bytes(local.name)) - 64
             keyring = self._swim_config.keyring
             payload, is_changed = keys.answer(message.name, message.payload, keyring, size_bytes_max=room)
             if is_changed:
@@ -186,11 +194,13 @@ class Queries:
 
     def _send(self, query: Query, *, is_ack: bool, payload: bytes, now_ns: int) -> None:
         response = encode(ResponseMessage(query.time, query.number, self._swim.local.name, is_ack, payload))
-        check_size("answer", response, self._config.response_size_bytes_max)
+        check_size("answer", response, self._response_size_bytes_max)
         self._swim.send_user_message(query.asker, response, now_ns=now_ns)
         if not query.relay_factor or len(self._swim.members()) <= query.relay_factor:
             return
         relayed = encode(RelayMessage(query.asker, response))
+        if len(relayed) > self._swim.payload_size_bytes_max:
+            return  # relays only add redundancy, and the response itself was sent
         for member in self._swim.sample(query.relay_factor, lambda m: self._can_relay(m, query.asker)):
             self._swim.send_user_message(member.endpoint, relayed, now_ns=now_ns)
 

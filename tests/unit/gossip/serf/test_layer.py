@@ -1,11 +1,13 @@
 """The Serf layer over machines under virtual time."""
 
+from dataclasses import replace
 from random import Random
 from typing import Any
 
 import pytest
 
 from gossip.codec import encode as encode_packet
+from gossip.config import SwimConfig
 from gossip.errors import BroadcastTooLarge, GossipError, RejectReason
 from gossip.identity import Endpoint, NodeName
 from gossip.messages import MemberState, User
@@ -20,7 +22,7 @@ from gossip.outputs import (
     UserState,
 )
 from gossip.security import Keyring
-from gossip.serf import filters, keys
+from gossip.serf import encode_tags, filters, keys
 from gossip.serf.config import SerfConfig
 from gossip.serf.intents import Status
 from gossip.serf.layer import Serf
@@ -230,9 +232,46 @@ def test_application_state_is_sent_with_the_member_tables() -> None:
     a, b = world.make(2)
     a.set_state(lambda: b"extra")
     world.join(b, a)
+    world.run(60)
+
+    states = world.of(b, UserState)
+    assert 1 == states.count(UserState(b"extra", is_join=True))
+    assert UserState(b"extra", is_join=False) in states
+
+
+def test_event_or_query_larger_than_a_packet_is_refused_without_effect() -> None:
+    world = SerfWorld(config=SwimConfig(packet_size_bytes_max=768))
+    (a,) = world.make(1)
+    a._config = SerfConfig(event_size_bytes_max=1_024)
+    with pytest.raises(BroadcastTooLarge):
+        a.user_event("large", bytes(800), can_coalesce=False, now_ns=world.now_ns)
+    with pytest.raises(BroadcastTooLarge):
+        a.query("large", bytes(800), now_ns=world.now_ns)
+    world.run(10)
+
+    assert [] == world.of(a, UserEvent) + world.of(a, QueryFinished)
+
+
+def test_internal_response_larger_than_a_packet_is_reported_and_does_not_raise() -> None:
+    world = SerfWorld(config=SwimConfig(packet_size_bytes_max=768))
+    a, b = world.make(2)
+    world.join(world.add("x" * 255, number=9, meta=encode_tags({"tag": "v" * 500})), a)
+    world.run(5)
+    b.query("_serf_conflict", b"x" * 255, now_ns=world.now_ns)
     world.run(2)
 
-    assert UserState(b"extra") in world.of(b, UserState)
+    assert [RejectReason.TOO_LARGE] == [event.reason for event in world.of(a, PacketRejected)]
+
+
+def test_response_is_sent_directly_if_only_its_relayed_copy_exceeds_a_packet() -> None:
+    world = SerfWorld(config=SwimConfig(packet_size_bytes_max=768))
+    a, b, _ = world.make(3)
+    a.query("size", b"", now_ns=world.now_ns)
+    world.run(1)
+    (query,) = world.of(b, Query)
+
+    assert b.respond(replace(query, relay_factor=1), bytes(700), now_ns=world.now_ns)
+    assert [a.local.endpoint] == [packet.destination for packet in b.take_outgoing()]
 
 
 def test_unsendable_message_is_refused_at_once() -> None:
