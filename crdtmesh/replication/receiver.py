@@ -87,7 +87,7 @@ class Receiver:
         }
 
     def peer_up(self, peer: str) -> None:
-        """Handles a new link. Unless this node is read-only, tells the peer that it may send compressed pushes."""
+        """Handles a new link. Unless this node is read-only, reports that it holds no bases for compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
             self._kernel.send_body(peer, Kind.PUSH_RESET, b"")

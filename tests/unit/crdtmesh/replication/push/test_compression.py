@@ -120,10 +120,25 @@ def test_reference_is_resent_after_a_link_refused_a_push() -> None:
     assert [4, 4] == mesh.values(STOCK)
 
 
-def test_peer_that_did_not_announce_compression_gets_uncompressed_pushes() -> None:
+def test_pushes_are_not_compressed_until_a_peer_has_sent_push_reset() -> None:
     mesh = Mesh("ab")
     mesh["a"].replica.peer_up("b", now_ns=0)
     assert all(is_whole(message) for _ in range(5) for message in push(mesh))
+
+
+def test_peer_whose_push_reset_was_lost_gets_the_reference_with_every_push() -> None:
+    mesh = connected("abc")
+    mesh.disconnect("a", "c")
+    mesh.connect("a", "c")
+    mesh["c"].sync()
+    assert wire.Kind.PUSH_RESET in map(kind_of, mesh.take_sent("c"))
+    mesh.drain()
+    for count in range(3, 6):
+        sent = push(mesh)
+        assert [True, False] == [is_whole(message) for message in sent if message.peer == "c"]
+        deliver(mesh, sent)
+        assert [count] * 3 == mesh.values(STOCK)
+    assert [] == mesh.rejections("c")
 
 
 def test_restarted_peer_gets_the_references_again() -> None:

@@ -415,6 +415,17 @@ def test_watches_over_the_memory_limit_end_after_disconnected_watches_are_evicte
     assert watch.end is None
 
 
+def test_memory_limit_ends_a_watch_and_never_causes_a_refusal_for_too_many_watches() -> None:
+    desk = Desk(options=WatchOptions(held_bytes_max=15_000))
+    desk.update(LIST, add("x" * 3_000))
+    watches = []
+    for _ in range(5):
+        watches.append(desk.open())
+        desk.sync()
+        assert desk.watches.held_bytes <= 15_000
+    assert [False] + [True] * 4 == ["memory limit" in watch.detail for watch in watches]
+
+
 def test_large_strings_count_with_their_real_size() -> None:
     desk, reader = Desk(options=WatchOptions(held_bytes_max=2_000_000)), Reader()
     desk.update(SETTINGS, put("notes", "x" * 100_000))
