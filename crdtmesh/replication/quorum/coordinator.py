@@ -361,9 +361,8 @@ class Coordinator:
 
     def _begin(self, batch: Batch) -> None:
         self._batches[batch.number] = batch
-        # arm the timer again, because it may have fired while the batch was not registered
-        for waiter in batch.waiters:
-            self._at(waiter.deadline_ns, batch.number)
+        # Arm the timer, because the batch may have a new number, or its timer may have fired before it was registered.
+        self._at(batch.due_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
             # A batch that is restarted under a new voter list comes here again. This node's own promises are then
@@ -475,7 +474,7 @@ class Coordinator:
             # No voter has an event of this system, so there is nothing to wait for.
             self._kernel.answer(event)
             return
-        widen_ns = read.deadline_ns if read.is_wide else read.again_ns
+        widen_ns = min(read.again_ns, read.deadline_ns)
         number = self._number(has_no_ballot=read.has_no_ballot)
         batch = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
         claims = (quorum_wire.Claim(EntryName(*key[1:]), NO_BALLOT),) if read.has_no_ballot else ()

@@ -346,3 +346,19 @@ def test_write_times_out_if_its_deadline_passes_before_the_first_flush() -> None
     mesh.advance()
     mesh["a"].sync()
     assert [LevelTimeout("write", 1, 2)] == told(mesh, "a", "write")
+
+
+def test_lost_request_is_repeated_after_the_voter_list_changed() -> None:
+    mesh = voting("abc")
+    event = mesh.update("a", LIST, add("milk")).event
+    mesh["a"].replica.acknowledge("write", LIST, event, level=MAJORITY, timeout_ns=600 * 10**9, now_ns=mesh.now_ns)
+    mesh["a"].sync()
+    mesh.update("a", voters_key("_mesh"), remove("c"))
+    mesh["a"].sync()
+    assert "b" in asked(mesh.take_sent("a"))
+
+    for _ in range(15):
+        mesh.advance()
+        mesh.drain()
+
+    assert ["write"] == mesh["a"].committed
