@@ -47,7 +47,7 @@ class Replay:
             take = self._handlers.get(frame.kind)
             if take is None:
                 raise CodecError(f"{frame.kind.name} is not a valid message in the log")
-            system = self._systems.make(frame.system)
+            system = self._systems.restore(frame.system)
             take(wire.decode(frame.body, system.table, FORMS[frame.kind].read), system, len(message))
         except (CrdtError, LimitExceeded, StaleOffer, IndexError) as error:
             raise CorruptRecord(f"a log row can't be read: {error}; restore a backup") from error

@@ -318,15 +318,19 @@ class Updates:
         shard = self._systems.find_for(keys[0]) or self._systems.make(keys[0].system).shard_of(keys[0].key)
         ttls = []
         found = [shard.entries.find(key[1:]) for key in keys]
-        for index, (key, known) in enumerate(zip(keys, found, strict=True)):
-            has_expired = known is not None and known.is_hidden
-            if has_expired and not update.is_linearizable:
-                self.remove_expired(key)
-            if index < named:
-                ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(key, update.ttl_ms)
-                if ttl_ms is None and has_expired and update.is_linearizable:
-                    ttl_ms = NO_EXPIRY_MS
-                ttls += [] if ttl_ms is None else [(key, ttl_ms)]
+        try:
+            for index, (key, known) in enumerate(zip(keys, found, strict=True)):
+                has_expired = known is not None and known.is_hidden
+                if has_expired and not update.is_linearizable:
+                    self.remove_expired(key)
+                if index < named:
+                    ttl_ms = INSIDE_MS if key in update.inside else self._ttl_of(key, update.ttl_ms)
+                    if ttl_ms is None and has_expired and update.is_linearizable:
+                        ttl_ms = NO_EXPIRY_MS
+                    ttls += [] if ttl_ms is None else [(key, ttl_ms)]
+        except Exception:
+            self._drop_unused(shard, ())
+            raise
         return shard, updates, found, ttls
 
     def _parts(
@@ -412,7 +416,6 @@ class Updates:
                 continue
             if entry.open_snapshot is None:
                 shard.entries.drop_unused(entry)
-                self._systems.drop_unused(shard.system)
             else:
                 kept.append(entry)
         self._untouched = kept

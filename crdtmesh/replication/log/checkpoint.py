@@ -487,7 +487,7 @@ class RowLoader:
         if shards != self._systems.shards:
             raise CorruptRecord(f"shards={self._systems.shards}, but the data has {shards}; set shards={shards}")
         end = 3 + key[2]
-        shard = self._systems.make(key[3:end].decode()).shard(key[end])
+        shard = self._systems.restore(key[3:end].decode()).shard(key[end])
         if kind == PIECE_KIND:
             dot = shard.table.intern(key[end + 9 : -8]) << DOT_BITS | int.from_bytes(key[-8:], "big")
             shard.entries.restore_piece(int.from_bytes(key[end + 1 : end + 9], "big"), dot, data)

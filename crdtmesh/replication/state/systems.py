@@ -388,8 +388,21 @@ class Systems:
         self.keep(made)
         return made
 
+    def restore(self, system: str) -> System:
+        """Like `make`, but for a system that is loaded from disk, so the limits on the number of systems do not apply.
+
+        Raises:
+            LimitExceeded: the name is empty or too long.
+        """
+        found = self._systems[system] = self.draft(system)
+        return found
+
     def drop_unused(self, system: str) -> None:
-        """Drops a system if it has no entries and no events, as after an update without effect."""
+        """Drops a system if it has no entries and no events, as after an update without effect.
+
+        Only the update that created the system may call this. Later, checkpoints and open quorum requests may refer to
+        its shards and its table of replica ids, and a recreated system would not match them.
+        """
         if not any(len(shard.entries) or shard.known for shard in self._systems.get(system) or ()):
             self._systems.pop(system, None)
 

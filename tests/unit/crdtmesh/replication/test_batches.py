@@ -140,6 +140,13 @@ def test_refused_batch_leaves_no_system_behind() -> None:
     assert [] == mesh["a"].replica.systems()
 
 
+def test_batch_with_an_invalid_ttl_leaves_no_system_behind() -> None:
+    replica = Mesh("a")["a"].replica
+    with pytest.raises(LimitExceeded, match="ttl"):
+        replica.apply(Update(LINES, [add("milk")], [(TOTAL, [increment()])], ttl_ms=-1), wall_ms=1)
+    assert [] == replica.systems()
+
+
 def test_batch_cannot_bypass_an_open_snapshot() -> None:
     mesh = Mesh("a")
     snapshot = mesh["a"].replica.snapshot(TOTAL)

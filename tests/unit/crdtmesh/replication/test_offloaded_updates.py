@@ -10,7 +10,7 @@ from pycrdt import Doc, Text
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import InvalidOperation
-from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, ReplicationOptions
+from crdtmesh.replication.options import OFFLOAD_BYTES_MIN, SYSTEMS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Shard
@@ -189,13 +189,11 @@ def test_rejected_large_update_reports_why_and_changes_nothing() -> None:
 
 def test_abandoned_large_updates_do_not_use_up_the_system_limit() -> None:
     replica = Mesh("a")["a"].replica
-    replica._updates._untouched_max = 8  # replaces UNTOUCHED_MAX
-    for number in range(9):
-        assert (
-            replica.begin_offloaded(Update(LIST._replace(system=f"typo {number}"), ELEMENTS[:1]), wall_ms=1) is not None
-        )
+    for number in range(SYSTEMS_MAX + 1):
+        update = Update(LIST._replace(system=f"typo {number}"), ELEMENTS[:1])
+        assert replica.begin_offloaded(update, wall_ms=1) is not None
 
-    assert ["typo 8"] == replica.systems()
+    assert replica.apply(Update(LIST, ELEMENTS[:1]), wall_ms=1).event is not None
 
 
 def test_clock_advances_after_a_large_update_although_the_time_was_set_back() -> None:

@@ -12,6 +12,7 @@ from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import parse_level, voters_key
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, LevelTimeout, ReadAt, Reconciled, SendTo
 from crdtmesh.replication.update import Update
+from crdtmesh.replication.updates import UNTOUCHED_MAX
 from tests.unit.crdtmesh.replication.mesh import (
     LEVEL_TIMEOUT_NS,
     LIST,
@@ -420,3 +421,44 @@ def test_range_read_that_misses_its_level_times_out_for_each_shard() -> None:
 def test_range_read_of_an_unknown_system_succeeds() -> None:
     mesh = voting("ab")
     assert {Committed} == set(map(type, range_read(mesh, "a", "", level="all")))
+
+
+def test_lost_write_back_of_a_repeated_read_is_repeated() -> None:
+    mesh = voting("ab")
+    mesh.update("a", LIST, add("milk"))
+    mesh["a"].replica.read_at(LIST, level=parse_level("all"), ticket="read", timeout_ns=60 * 10**9, now_ns=mesh.now_ns)
+    lose_pushes(mesh, "a")
+    mesh.advance()
+    for name in "ab":  # the repeated request, and its response
+        mesh[name].sync()
+        for message in mesh.take_sent(name):
+            if kind_of(message) in (messages.Kind.READ, messages.Kind.HAS):
+                mesh.deliver(name, message)
+    mesh["a"].sync()
+    assert messages.Kind.CONFIRM in map(kind_of, mesh.take_sent("a"))
+
+    for _ in range(10):
+        mesh.advance()
+        mesh.drain()
+
+    assert ("milk",) == read_of(mesh, "a", "read").view.value()
+
+
+def test_catch_up_finishes_although_unwritten_entries_of_an_awaited_system_were_dropped() -> None:
+    mesh = voting("ab")
+    mesh.restart("b")
+    mesh.update("a", LIST, add("milk"))
+    mesh.connect("a", "b")
+    for name in "ba":  # the catch-up request and its response, but no repair yet
+        mesh[name].sync()
+        for message in mesh.take_sent(name):
+            if kind_of(message) in (messages.Kind.TELL, messages.Kind.MARK, messages.Kind.TOLD):
+                mesh.deliver(name, message)
+    replica = mesh["b"].replica
+    assert not replica.is_reconciled
+    for number in range(UNTOUCHED_MAX + 1):
+        replica.snapshot(LIST._replace(key=f"{number}")).close()
+
+    mesh.settle()
+
+    assert replica.is_reconciled
