@@ -4,16 +4,19 @@
 |---|---|---|---|
 | named actor | plain messages | a live node offers it | no live node does |
 | named actor | durable messages | a host declares it | no live host of it names the topic, or it is deleted |
-| instance of a template | both | its first activation | it is deleted |
+| instance of a template | both | its first activation | its template's live hosts drop the topic, or it is deleted |
 
 A node *offers* an actor if it has a host for that actor.
 
 A backlog is stored under the name of the subscribing action. If a release renames that action, the subscription is
 replaced and its former name is recorded, so that `current_action` can direct the old backlog to the new action.
+Actions that were declared together for one topic are recorded as *siblings*. Each sibling has its own copy of every
+message, so the backlog of a removed action is never directed to a sibling.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from itertools import permutations
 from typing import Final
 
 from crdtmesh.crdts.core.base import Touched
@@ -33,6 +36,13 @@ DEFAULT_ACTION: Final = "receive"
 # When a subscribing action is renamed, the old and the new name are stored in one string, with this separator. The new
 # name is empty if it is unknown.
 _RENAMED_TO: Final = "\x1f"
+
+# Separates two actions that were declared together for one topic. They are stored in the same sets as the renamings.
+_SIBLING_OF: Final = "\x1f\x1f"
+
+# Stored as the sibling of an action that was removed while its siblings stayed. No action gets its backlog, whatever
+# the siblings are called later.
+_ALL: Final = "\x1fall"
 
 # The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
 _CACHED_TOPICS_MAX: Final = 4_096
@@ -56,7 +66,7 @@ class Channels:
         self.has_backlog: Callable[[Group], bool] = lambda _: False
         # A cache of the subscriptions of the named actors that have a host on any live node; None if it must be
         # rebuilt.
-        self._offered: dict[Topic, dict[ActorAddress, str]] | None = None
+        self._offered: dict[Topic, dict[ActorAddress, list[str]]] | None = None
         self._groups: dict[Topic, list[Group]] = {}
         self._groups_version = 0
         # Actors whose stored subscriptions may differ from their local definition, and so must be reconciled. The value
@@ -67,8 +77,10 @@ class Channels:
 
     def subscribers(self, system: str, topic: str) -> Iterator[tuple[ActorAddress, str]]:
         """Yields the actors that get a non-durable message, each with its action. Complexity: O(subscribers)."""
-        yield from self._offers_of(Topic(system, topic)).items()
-        for actor, action in self._of_instances.of_topic(Topic(system, topic)):
+        for actor, actions in self._offers_of(Topic(system, topic)).items():
+            for action in actions:
+                yield actor, action
+        for actor, action in self._instances_of(Topic(system, topic)):
             yield actor, self.current_action(Group(actor, action or DEFAULT_ACTION))
 
     def groups(self, system: str, topic: str, action: str = "") -> list[Group]:
@@ -85,23 +97,53 @@ class Channels:
         return list(dict.fromkeys(Group(group.actor, action) for group in found)) if action else found
 
     def _groups_of(self, topic: Topic) -> list[Group]:
-        stored = [*self.durable.of_topic(topic), *self._of_instances.of_topic(topic)]
+        stored = [*self.durable.of_topic(topic), *self._instances_of(topic)]
         actors = {group.actor for group in stored}
         # Nodes announce the actors that they host, with their topics. That announcement may arrive before the actor's
         # stored subscription, so include the announced subscribers too.
-        stored += [Group(actor, action) for actor, action in self._offers_of(topic).items() if actor not in actors]
+        for actor, actions in self._offers_of(topic).items():
+            if actor not in actors:
+                stored += [Group(actor, action) for action in actions]
         found: dict[Group, Group] = {}
         for actor, action in stored:
             group = Group(actor, action or DEFAULT_ACTION)
             found.setdefault(Group(actor, self.current_action(group)), group)
         return list(found.values())
 
-    def _offers_of(self, topic: Topic) -> dict[ActorAddress, str]:
+    def _instances_of(self, topic: Topic) -> list[Group]:
+        """Returns the instances that subscribe to a topic, without the subscriptions that their template has dropped.
+
+        Dropped subscriptions stay stored, so that a rollback restores them without activating every instance.
+        """
+        groups = list(self._of_instances.of_topic(topic))
+        declared = [Group(declared_as(actor), action or DEFAULT_ACTION) for actor, action in groups]
+        dropped = {each for each in set(declared) if self._is_dropped(each, topic.name)}
+        return [group for group, each in zip(groups, declared, strict=True) if each not in dropped]
+
+    def _is_dropped(self, template: Group, topic: str) -> bool:
+        """Whether a template has live hosts, and none of them has this action or a possible successor for a topic."""
+        declared = [definition.channels for _, definition in self._hosts.declared(template.actor)]
+        declared += [offer.channels for offer in self._remote_offers.by_node(template.actor).values()]
+        actions = {each.action or DEFAULT_ACTION for channels in declared for each in channels if each.topic == topic}
+        return bool(declared) and all(self._is_sibling(template, topic, other) for other in actions)
+
+    def _is_sibling(self, group: Group, topic: str, other: str) -> bool:
+        """Whether the action `other` was declared together with a group's action, and is not its recorded new name."""
+        records = self._former.of_actor(declared_as(group.actor))
+        return (
+            Channel(topic, f"{group.action}{_SIBLING_OF}{other}") in records
+            and Channel(topic, f"{group.action}{_RENAMED_TO}{other}") not in records
+        )
+
+    def _offers_of(self, topic: Topic) -> dict[ActorAddress, list[str]]:
         if self._offered is None:
             self._offered = {}
             for actor, channels in (*self._remote_offers.channels(), *self._hosts.channels()):
-                for name, action in channels:
-                    self._offered.setdefault(Topic(actor.system, name), {})[actor] = action
+                actions: dict[str, list[str]] = {}
+                for name, action in dict.fromkeys(channels):
+                    actions.setdefault(name, []).append(action)
+                for name, of_topic in actions.items():  # a local definition replaces that of another node
+                    self._offered.setdefault(Topic(actor.system, name), {})[actor] = of_topic
         return self._offered.get(topic, {})
 
     def current_action(self, group: Group) -> str:
@@ -118,8 +160,12 @@ class Channels:
             if (before or DEFAULT_ACTION) == action:
                 topics.add(topic)
                 successors.add(after)
-        candidates = {each.action or DEFAULT_ACTION for each in offer.channels if each.topic in topics}
-        candidates = candidates & successors or candidates
+        channels = [(each.topic, each.action or DEFAULT_ACTION) for each in offer.channels if each.topic in topics]
+        candidates = {other for _, other in channels if other in successors} or {
+            other
+            for topic, other in channels
+            if not self._is_sibling(group, topic, other) and not self._is_sibling(group, topic, _ALL)
+        }
         return candidates.pop() if len(candidates) == 1 else action
 
     def topics_of(self, group: Group) -> list[str]:
@@ -188,11 +234,11 @@ class Channels:
         declares it.
         """
         actor, is_settled = definition.address, True
-        offer = self._remote_offers.offer(actor)
+        offered = {each for offer in self._remote_offers.by_node(actor).values() for each in offer.channels}
         stored, wanted = list(self.durable.of_actor(actor)), {channel.topic for channel in definition.channels}
         for topic in sorted(wanted.union(channel.topic for channel in stored)):
-            is_offered = offer is not None and any(
-                each.topic == topic and each in offer.channels and each not in definition.channels for each in stored
+            is_offered = any(
+                each.topic == topic and each in offered and each not in definition.channels for each in stored
             )
             is_renamed = is_new and any(each.topic == topic and each not in stored for each in definition.channels)
             if is_offered and not is_renamed:
@@ -207,6 +253,14 @@ class Channels:
         stored = [each.action for each in sets.of_actor(actor) if each.topic == topic]
         wanted = [each.action for each in definition.channels if each.topic == topic]
         ended, begun = [each for each in stored if each not in wanted], [each for each in wanted if each not in stored]
+        names = sorted({each or DEFAULT_ACTION for each in wanted})
+        siblings = list(permutations(names, 2))
+        siblings += [
+            (action, _ALL)
+            for action in [each or DEFAULT_ACTION for each in ended]
+            if names and all(self._is_sibling(Group(actor, action), topic, other) for other in names)
+        ]
+        self._record(actor, topic, [f"{one}{_SIBLING_OF}{other}" for one, other in siblings])
         if ended and wanted:
             self._record_former(actor, topic, ended, begun)
         if ended or begun:
@@ -216,7 +270,9 @@ class Channels:
 
     def _record_former(self, actor: ActorAddress, topic: str, ended: Collection[str], begun: list[str]) -> None:
         successor = begun[0] or DEFAULT_ACTION if len(ended) == len(begun) == 1 else ""
-        names = [f"{action}{_RENAMED_TO}{successor}" for action in ended]
+        self._record(actor, topic, [f"{action}{_RENAMED_TO}{successor}" for action in ended])
+
+    def _record(self, actor: ActorAddress, topic: str, names: list[str]) -> None:
         known = self._former.of_actor(declared_as(actor))
         if any(Channel(topic, name) not in known for name in names):
             self._former.change(declared_as(actor), topic, add=names)

@@ -1,0 +1,88 @@
+"""Subscriptions follow the actors' definitions while a program is deployed."""
+
+import pytest
+
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.runtime.workflow import Broadcast
+from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import acknowledge, consume, named, send
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition
+
+INSTANCE = ActorAddress(SYSTEM, "bills-1", "bills")
+
+
+def methods(*actions, topic=TOPIC, **changes):
+    channels = tuple(Channel(topic, action) for action in actions)
+    return definition(BILLS, channels=channels, actions=frozenset(actions), **changes)
+
+
+def send_plain(node):
+    node.calls += 1
+    broadcast = Broadcast(TOPIC, "", TYPE_URL, b"0")
+    node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast)
+    node.flush()
+
+
+def offers_of(declared):
+    node = keeping("other")
+    node.connect(declared)
+    return node.runtime.offers()
+
+
+@pytest.mark.parametrize("deployed", ["b", "c"])
+def test_new_subscription_stays_while_any_other_node_declares_it(deployed):
+    node = keeping()
+    node.connect(definition(BILLS))
+    node.update(EntryKey("_mesh", f"listener\x1f{SYSTEM}\x1f{TOPIC}", "ORSet"), "add", ["", "bills", "echo"])
+    offers = {name: offers_of(listening() if name == deployed else definition(BILLS)) for name in "bc"}
+    node.runtime.remote_offers_changed(offers)
+    assert [(BILLS, "echo")] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+    node.runtime.remote_offers_changed({name: offers_of(definition(BILLS)) for name in "bc"})
+    assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+def test_plain_message_runs_every_method_that_listens_to_its_topic():
+    node = keeping()
+    host = node.connect(methods("audit", "book"))
+    send_plain(node)
+    assert [[("audit", 0), ("book", 0)]] == consume([host], lambda: node.advance(1), 3)
+
+
+@pytest.mark.parametrize("kind", [Kind.NAMED, Kind.UNNAMED])
+@pytest.mark.parametrize("later", [["book"], ["book", "charge"]], ids=["kept", "renamed later"])
+def test_backlog_of_a_removed_method_does_not_reach_another_method_of_its_topic(kind, later):
+    node = keeping()
+    host = node.connect(methods("audit", "book", kind=kind))
+    actor = INSTANCE if kind is Kind.UNNAMED else BILLS
+    node.call(actor, "book")
+    acknowledge(host)
+    send(node, 0)
+    node.advance(25)
+    turns = host.take()
+    assert ["audit", "book"] == sorted(turn.action for turn in turns)
+    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns if turn.action == "book"], [])
+    node.advance(25)
+    for number, action in enumerate(later, 1):
+        node.lose(host)
+        host = node.connect(methods(action, kind=kind))
+        send(node, number)
+        assert [[(action, number)]] == consume([host], lambda: node.advance(3_000), 4)
+    assert [1] == [lag[2] for lag in node.runtime.consumer_lags()], "only message 0 waits for the removed method"
+
+
+def test_instance_gets_no_messages_of_a_topic_that_its_template_has_dropped():
+    node = keeping()
+    host = node.connect(named("bill", kind=Kind.UNNAMED))
+    node.call(INSTANCE, "bill")
+    acknowledge(host)
+    node.lose(host)
+    host = node.connect(methods("bill", topic="returns", kind=Kind.UNNAMED))
+    send(node, 0)
+    send_plain(node)
+    assert [[]] == consume([host], lambda: node.advance(25), 3)
+    node.lose(host)
+    host = node.connect(named("bill", kind=Kind.UNNAMED))
+    send(node, 1)
+    assert [[("bill", 1)]] == consume([host], lambda: node.advance(25), 3), "a rollback restores the subscription"
