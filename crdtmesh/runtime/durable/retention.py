@@ -54,6 +54,7 @@ class RetentionSweep:
         self._schedules = schedules
         self._workflows = workflows
         self._owns = owns
+        # The retention time for each key that is scheduled; 0 if the actor has since been declared without a history.
         self._history_ms: dict[EntryKey, int] = {}
         # The states that the current sweep has not checked yet.
         self._left: dict[EntryKey, Iterator[EntryKey]] = {}
@@ -62,9 +63,10 @@ class RetentionSweep:
     def declare(self, definition: ActorDefinition) -> None:
         """Schedules periodic checks for expired events, if this newly declared actor keeps a history."""
         key = EntryKey(definition.address.system, f"{state_key(definition.address)}{SWEEP_MARK}", OPAQUE_TYPE)
-        is_new = definition.history_ms and key not in self._history_ms
-        self._history_ms[key] = definition.history_ms
-        if is_new:
+        is_scheduled = key in self._history_ms
+        if is_scheduled or definition.history_ms:
+            self._history_ms[key] = definition.history_ms
+        if definition.history_ms and not is_scheduled:
             self._schedule_next(key)
 
     def due(self, key: EntryKey) -> None:

@@ -310,3 +310,13 @@ def test_blocks_are_removed_with_their_expired_state() -> None:
         node.advance(10_000)
     assert node.replica.read(CART_KEY) is node.replica.read(other) is None
     assert not any(node.replica.read(key) for key in kept)
+
+
+def test_events_of_an_idle_actor_expire_if_a_later_release_has_added_the_history() -> None:
+    node, host = keeping(history_ms=0)
+    node.lose(host)
+    host = node.connect(definition(CART, is_stateful=True, history_ms=1_000))
+    put(node, host, 0, "old")
+    for _ in range(4):
+        node.advance(2 * CHECK_MS_MIN)
+    assert 1 == events_after(node.replica, CART_KEY, 0).begin
