@@ -34,13 +34,15 @@ def services() -> str:
         "and `crdtmesh-outcome` has the outcome: `not_applied` or `unknown`. A failed `Invoke` ends with the\n"
         "status `OK` and the same trailers.\n"
     )
-    told = re.findall(r"^\| (\w+) \| ([^|]+) \| (.+) \|$", doc_of("crdtmesh/runtime/errors.py"), re.MULTILINE)
+    codes_doc = doc_of("crdtmesh/runtime/errors.py")
+    told = re.findall(r"^\| (\w+) \| ([^|]+) \| (.+) \|$", codes_doc, re.MULTILINE)
     codes = {code: (outcome, when) for code, outcome, when in told}
     rows = (
         (f"`{code.name.lower()}`", codes[code.name.lower()][0], f"`{STATUS[code].name}`", codes[code.name.lower()][1])
         for code in ErrorCode
     )
     parts.append(table(("code", "outcome", "gRPC status", "when"), rows))
+    parts.append(codes_doc.rpartition("|\n")[2].strip() + "\n")  # the exceptions, which follow the table
     return "\n".join(parts)
 
 
