@@ -143,7 +143,7 @@ class Turn:
     @property
     def is_read_only_call(self) -> bool:
         """Whether the call only read the state (and asked a majority to confirm it), and has no operation id."""
-        return self.read_check_ns > 0 and not self.operation_id
+        return self.read_check_ns > 0 and not self.has_written and not self.operation_id
 
     @property
     def is_clients_own(self) -> bool:

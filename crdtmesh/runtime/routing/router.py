@@ -88,6 +88,7 @@ class Router:
         self._numbers = turns.numbers
         self._lifecycle = lifecycle
         self._unknown_messages: dict[ActorAddress, str] = {}
+        self._unblocked: list[Activation] = []
         self.awaits_host = kernel.options.awaits_host
         self.is_draining = False
 
@@ -589,6 +590,7 @@ class Router:
                 message = "the deadline passed; the call may have had its effect, or still get it"
                 self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
                 self._abandon(turn)
+        self._resume_unblocked()
 
     def detach_one_way(self, caller: Caller) -> None:
         """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
@@ -609,11 +611,24 @@ class Router:
                 del self._live[turn.number]
             else:
                 self._abandon(turn)
+        self._resume_unblocked()
 
     def _take_out(self, turn: Turn) -> None:
         """Takes a queued turn out of its mailbox; a turn queued for a peer is skipped when it is sent."""
-        if turn.activation is not None:
-            turn.activation.mailbox.remove(turn)
+        activation = turn.activation
+        if activation is not None:
+            if activation.runs_concurrently and activation.mailbox[0] is turn:
+                self._unblocked.append(activation)
+            activation.mailbox.remove(turn)
+
+    def _resume_unblocked(self) -> None:
+        """Starts the calls that were queued after a call that ended while it waited for its action's concurrency limit.
+
+        They may be calls of another action, which need not wait until a running turn ends.
+        """
+        while self._unblocked:
+            self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)
+            self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 
     def _abandon(self, turn: Turn) -> None:
         """Notifies a turn's host or peer that the caller has stopped waiting, or cancels the turn's pipe or forward.

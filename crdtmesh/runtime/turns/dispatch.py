@@ -148,6 +148,9 @@ class Turns:
                 message = "the deadline passed before the call reached a host"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif not self._begin[turn.kind](activation, turn, now_ns):
+                # An earlier turn of this loop may have used up the ballot. No result will arrive to resume the loop.
+                if not in_flight and activation.claim.needs_reload:
+                    self._ask_again(activation, now_ns)
                 break
             mailbox.popleft()
 
@@ -202,10 +205,7 @@ class Turns:
         return True
 
     def _update(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
-        if activation.in_flight:
-            return False
-        if activation.claim.needs_reload:  # for example, the ballot's limit of writes has been reached
-            self._ask_again(activation, now_ns)
+        if activation.in_flight or activation.claim.needs_reload:
             return False
         assert turn.update is not None
         self.state_access.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -391,7 +391,8 @@ class Turns:
                 self.answers_unasked += 1
                 continue
             is_preempted = activation.is_preempted
-            if activation.claim.fresh_until_ns <= now_ns and not is_preempted:
+            # A result must not overtake results that wait for a reload, because they would then overwrite its state.
+            if (activation.claim.fresh_until_ns <= now_ns or activation.late_answers) and not is_preempted:
                 if not activation.late_answers:
                     self.state_access.load(activation, now_ns=now_ns)
                 activation.late_answers += ((number, type_url, payload, operations),)
@@ -533,8 +534,10 @@ class Turns:
     def _answer_pending_read(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         if turn.caller is None:
             self._end(turn)
-        elif activation.claim.needs_reload:
-            turn.phase = TurnPhase.QUEUED  # the current state may have a higher ballot, so reload first
+        elif activation.claim.needs_reload or activation.is_preempted:
+            # The current state may have a higher ballot, which needs a reload. If the reload has already happened, the
+            # outdated view must be closed first, because the read would write it back under the new ballot.
+            turn.phase = TurnPhase.QUEUED
             activation.mailbox.appendleft(turn)
         else:
             self.state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)

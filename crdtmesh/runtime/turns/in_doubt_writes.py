@@ -15,6 +15,7 @@ lineage, its record of the writes that led to it (`state_lineage`). The caller t
 - `not_applied` if the lineage lacks the write and the confirmed value has a higher ballot than the write.
 - `unknown` if the deadline passes first, or if the lineage no longer reaches back to the write. A lost write is also
   `unknown` if it has an operation id, because another attempt may still succeed, or if it changed other entries too.
+  A write without a ballot, in a mesh with older nodes, is `unknown` at once, because no lineage records it.
 
 A confirmed value with the same ballot does not prove that a write is lost:
 
@@ -57,10 +58,11 @@ _RETRY_NS: Final = _SECOND_NS
 # time is well above what a healthy activation needs to get a ballot, write, and move its outbox calls out of the state.
 _STALLED_NS: Final = 3 * _SECOND_NS
 
-# A turn that requested further calls is tracked for this long after its deadline, although its caller has gone. If its
-# write turns out to have taken effect by then, those calls still run.
+# A turn that requested further calls, durable or not, is tracked for this long after its deadline, although its caller
+# has gone. If its write turns out to have taken effect by then, those calls start without waiting for another turn.
 _WORKFLOW_GRACE_NS: Final = 600 * _SECOND_NS
 
+_NOT_KNOWN: Final = "; it is no longer known whether the call took effect"
 
 # The kinds of turns that run no handler. They have no external side effects, so the node can safely retry them.
 _NODE_OPERATIONS: Final = (TurnKind.UPDATE, TurnKind.READ)
@@ -96,7 +98,8 @@ class InDoubtWrites:
     def take(self, *, now_ns: int) -> None:
         """Starts to find out whether the writes that were newly preempted or timed out have taken effect anyway.
 
-        A turn that wrote nothing is queued for a retry if the node ran it, and fails if it was a read-only call.
+        A turn that wrote nothing is queued for a retry if the node ran it, and fails if it was a read-only call. A turn
+        that had no ballot fails as `unknown`.
         """
         in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
@@ -111,6 +114,9 @@ class InDoubtWrites:
             if turn.is_read_only_call:
                 message = f"actor {turn.call[1]} was taken over by another node while this call read it; call again"
                 self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.NOT_APPLIED, message)
+                continue
+            if not turn.stamp:
+                self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, _taken_over(turn) + _NOT_KNOWN)
                 continue
             assert turn.activation.key is not None
             self._turns.setdefault(turn.activation.key, []).append(turn)
@@ -166,7 +172,7 @@ class InDoubtWrites:
 
         Ends or retries the turn accordingly. Returns False if its outcome is still unknown.
         """
-        is_included = lineage.includes(turn.stamp) if turn.stamp else None
+        is_included = lineage.includes(turn.stamp)
         if is_included:
             if any(call.name.startswith(self._outbox.turn_name(turn)) for call in lineage.calls):
                 return self._relay_here(turn, lineage)
@@ -188,10 +194,9 @@ class InDoubtWrites:
         if is_update and not turn.others and is_included is False:
             self.again.append(turn)
             return True
-        message = f"actor {turn.call[1]} was taken over by another node while this call ran"
+        message = _taken_over(turn)
         if is_included is None:
-            message += "; it is no longer known whether the call took effect"
-            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message)
+            self._replies.fail(turn, ErrorCode.PEER_LOST, Outcome.UNKNOWN, message + _NOT_KNOWN)
         else:
             # Another attempt with the same operation id may still take effect, and a multi-entry update has already
             # changed its other entries.
@@ -226,8 +231,8 @@ class InDoubtWrites:
         for key, turns in list(self._turns.items()):
             waiting = []
             for turn in turns:
-                is_kept = turn.workflow is not None and now_ns < turn.deadline_ns + _WORKFLOW_GRACE_NS
-                if turn.caller is not None or is_kept:
+                has_calls = turn.workflow is not None or bool(turn.outbox_calls)
+                if turn.caller is not None or (has_calls and now_ns < turn.deadline_ns + _WORKFLOW_GRACE_NS):
                     waiting.append(turn)
                 else:
                     self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, "")
@@ -248,3 +253,7 @@ class InDoubtWrites:
     def next_ns(self) -> int | None:
         """Returns when `tick` should be called; None if no write has an unknown outcome."""
         return self._next_ns if self._turns else None
+
+
+def _taken_over(turn: Turn) -> str:
+    return f"actor {turn.call[1]} was taken over by another node while this call ran"

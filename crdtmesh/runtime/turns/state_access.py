@@ -117,6 +117,9 @@ class StateAccess:
         If the state that was read has an even higher ballot, requests a new ballot and returns False.
         """
         if ballot is None:
+            if not activation.claim.has_ballot:
+                # A voter may have refused its write, but this majority has promised no ballot. Asking again would loop.
+                activation.claim.needs_reload = False
             return True
         assert activation.key is not None
         found = self._ballot(activation.key)

@@ -6,14 +6,25 @@ from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.common.levels import NODE_METADATA
 from crdtmesh.engine.caller_names import CallerNames
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import StateKind
+from crdtmesh.runtime.definition import Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import TurnAbandoned
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, Call, CallExtra
 from crdtmesh.runtime.registry.placement import Place, Placement, Site
 from crdtmesh.runtime.registry.remote_offers import hint
 from crdtmesh.runtime.routing.peer_codec import MESSAGE_BYTES_MAX, TEXT_CHARS_MAX
-from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, LIST, STOCK, STOCK_KEY, Node, deliver, link, unlink
+from tests.unit.crdtmesh.runtime.mesh import (
+    CALLER,
+    ECHO,
+    LIST,
+    STOCK,
+    STOCK_KEY,
+    Node,
+    definition,
+    deliver,
+    link,
+    unlink,
+)
 
 NOT_APPLIED, UNKNOWN = Outcome.NOT_APPLIED, Outcome.UNKNOWN
 
@@ -408,3 +419,18 @@ def test_peer_gets_the_client_name_that_the_clients_node_assigned() -> None:
         host.run_all()
         deliver(a, b)
     assert ["client/ann", "node/a"] == told
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_call_of_a_task_actor_starts_when_the_call_that_blocked_it_ends_in_the_mailbox(is_cancelled: bool) -> None:
+    node = Node()
+    host = node.connect(definition(ECHO, kind=Kind.TASK, limits=(("echo", 1),)))
+    node.call(ECHO, "echo")
+    blocked = node.call(ECHO, "echo", timeout_ms=100)
+    node.call(ECHO, "add")
+    assert ["echo"] == [turn.action for turn in host.take()]
+    if is_cancelled:
+        node.cancel(blocked)
+    else:
+        node.advance(100)
+    assert ["add"] == [turn.action for turn in host.take()]

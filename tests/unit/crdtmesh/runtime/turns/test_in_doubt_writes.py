@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
-from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks
@@ -73,3 +73,58 @@ def test_confirmed_turn_succeeds_if_only_the_relay_of_its_outbox_calls_is_lost(m
     mesh.join("ab", "ac")
     wait(mesh, 8)
     assert ("1xy", b"1x") == (mesh.seen("a"), writer.reply(call).payload)
+
+
+def with_outbox():
+    mesh = Cluster()
+    for node in mesh.nodes.values():
+        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    mesh.add("a", "1")
+    return mesh, mesh.nodes["a"]
+
+
+def test_turn_that_wrote_is_not_taken_for_a_read_if_a_later_turn_relayed_its_outbox_calls():
+    mesh, writer = with_outbox()
+    mesh.hold("ba", "ca")
+    call = mesh.call("a")
+    answer(mesh.hosts["a"], "x", TurnEffects((), OpaqueState("t", b"1x"), asks(writer, ECHO)))
+    mesh.advance(300)
+    confirmation, mesh.late = mesh.late, {}
+    for _ in range(2):  # the first turn moves the outbox calls, and the second has the move confirmed
+        assert writer.reply(mesh.add("a", "y"))
+    mesh.hold("ab", "ac")
+    mesh.advance(300)
+    mesh.late.update(confirmation)
+    mesh.release("ba")
+    mesh.release("ca")
+    mesh.call("b")
+    mesh.advance(1_000)
+    answer(mesh.hosts["b"], "z")
+    mesh.advance(1_000)
+    mesh.release("ab")
+    mesh.release("ac")
+    wait(mesh, 8)
+    assert ("1xyyz", b"1x") == (mesh.seen("a"), writer.reply(call).payload)
+
+
+def test_outbox_calls_are_relayed_after_a_partition_that_outlasted_the_caller():
+    mesh, writer = with_outbox()
+    mesh.cut("ab", "ac")
+    call = mesh.call("a", timeout_ms=1_000)
+    answer(mesh.hosts["a"], "x", TurnEffects((), OpaqueState("t", b"1x"), asks(writer, ECHO)))
+    wait(mesh, 4)
+    assert Outcome.UNKNOWN == writer.failure(call).outcome
+    mesh.join("ab", "ac")
+    wait(mesh, 8)
+    assert "1x" == mesh.seen("b")
+    assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
+
+
+def test_preempted_write_without_a_ballot_is_reported_at_once():
+    mesh = Cluster()
+    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
+    mesh.add("a", "1")
+    mesh.call("b")  # takes a ballot, and its host never answers
+    call = mesh.add("a", "x")
+    wait(mesh, 1)
+    assert (ErrorCode.PEER_LOST, Outcome.UNKNOWN) == mesh.nodes["a"].failure(call)[1:3]

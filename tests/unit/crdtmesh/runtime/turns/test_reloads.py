@@ -1,0 +1,89 @@
+"""Turns of an opaque actor that are in flight or queued when its activation must reload the state from a majority."""
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
+from crdtmesh.runtime.state.state_lineage import WRITES_MAX
+from tests.unit.crdtmesh.runtime.mesh import TYPE_URL
+from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, TILL_KEY, Cluster, answer
+
+
+def finish(host, turn, state):
+    host.answer([(turn.number, TYPE_URL, state, TurnEffects(state=OpaqueState("t", state)))], [])
+
+
+def test_result_does_not_overtake_an_earlier_result_that_waits_for_a_reload():
+    mesh = Cluster()
+    node, host = mesh.nodes["a"], mesh.hosts["a"]
+    mesh.add("a", "1")
+    calls = [mesh.call("a") for _ in range(3)]
+    first, second, third = host.take()
+    mesh.advance(1_990)
+    mesh.hold("ba", "ca")
+    finish(host, first, b"1x")
+    mesh.advance(20)  # the majority confirmation expires
+    mesh.hold("ab", "ac")
+    finish(host, second, b"1xy")
+    mesh.release("ba")  # the first write is confirmed, which renews the confirmation
+    mesh.release("ca")
+    finish(host, third, b"1xyz")
+    mesh.release("ab")
+    mesh.release("ac")
+    assert [b"1x", b"1xy", b"1xyz"] == [node.reply(call).payload for call in calls]
+    assert "1xyz" == mesh.seen("b")
+
+
+def test_read_after_a_preempted_turn_does_not_write_the_outdated_state_back():
+    mesh = Cluster()
+    node = mesh.nodes["a"]
+    mesh.add("a", "1")
+    mesh.call("a")
+    read = node.call(TILL, "get")
+    mesh.cut("ab", "ac")
+    assert b"12" == mesh.nodes["b"].reply(mesh.add("b", "2")).payload
+    mesh.advance(3_000)
+    answer(mesh.hosts["a"], "x")
+    mesh.join("ab", "ac")
+    mesh.advance(1_000)
+    assert ["12"] * 3 == [mesh.seen(name) for name in "abc"]
+    assert b"12" == node.reply(read).payload
+
+
+def test_call_runs_after_an_update_that_used_the_last_write_of_a_ballot():
+    mesh = Cluster()
+    node = mesh.nodes["a"]
+    mesh.add("a", "1")
+    mesh.call("a")
+    node.runtime._lifecycle.by_key[TILL_KEY].claim.write_count = WRITES_MAX - 2
+    node.update_all([(TILL_KEY, [Operation("set", (to_plain(OpaqueState("t", b"u")),))])])
+    queued = mesh.call("a")
+    for text in "xy":
+        answer(mesh.hosts["a"], text)
+        mesh.deliver()
+    assert b"uy" == node.reply(queued).payload
+
+
+def test_preempted_activation_without_a_ballot_continues_if_the_reachable_voters_have_promised_none():
+    mesh = Cluster()
+    node = mesh.nodes["a"]
+    node.runtime.use_ballots(has_ballots=False)
+    mesh.add("a", "1")
+    mesh.cut("ab", "ac", "bc")
+    mesh.call("b")  # only b promises its ballot
+    mesh.advance(6_000)  # b gives up
+    mesh.join("ac")
+    lost = mesh.call("a")
+    mesh.cut("ac")
+    mesh.join("ab")
+    answer(mesh.hosts["a"], "x")
+    mesh.advance(1_500)
+    mesh.advance(1_500)
+    assert ErrorCode.PEER_LOST == node.failure(lost).code
+    mesh.cut("ab")
+    mesh.join("ac")
+    call = mesh.call("a")
+    mesh.advance(1_000)
+    answer(mesh.hosts["a"], "y")
+    mesh.deliver()
+    assert b"1xy" == node.reply(call).payload
