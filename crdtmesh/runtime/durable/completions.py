@@ -10,13 +10,15 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import ANSWERED_SEPARATOR, FAILURE_METADATA, MESSAGE_METADATA
 from crdtmesh.common.levels import MAJORITY, OPERATION_METADATA
-from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.errors import LimitExceeded, ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.retry import reason_of
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -60,7 +62,11 @@ class Completions:
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
         """
-        self._reply(task, type_url, payload)
+        try:
+            self._reply(task, type_url, payload)
+        except (CrdtError, LimitExceeded):
+            message = f"the subscriber ran, but its result of {len(payload)} bytes is too large for a durable call"
+            self._reply(task, CallFailure(0, ErrorCode.LIMIT_REACHED, Outcome.UNKNOWN, message), b"")
         if not self._batch:
             self._batch_ns = self._kernel.now_ns + CLEAR_BATCH_NS
         self._batch.append(task)

@@ -2,13 +2,16 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import FAILURE_METADATA
+from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable import dead_letters
 from crdtmesh.runtime.durable.dead_letters import RETENTION_MS
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, Host, Node
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping, listening, publish
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, TYPE_URL, Host, Node
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
 
@@ -85,3 +88,16 @@ def test_dead_letter_keeps_the_details_of_its_call() -> None:
     found = calls.find(key)
     assert found is not None
     assert about == found.about
+
+
+def test_result_that_is_too_large_for_the_reply_action_is_reported_as_a_failure():
+    node = keeping()
+    shop, bills = node.connect(*SHOP), node.connect(listening())
+    publish(node, shop, b"one", answers="echo")
+    node.advance(1)
+    bills.answer([(one(bills).number, TYPE_URL, bytes(VALUE_SIZE_BYTES_MAX), ())], [])
+    node.advance(1)
+    _, extra = node.turns[shop.id][-1].extras[-1]
+    assert "too large" in extra.metadata[FAILURE_METADATA]
+    node.advance(60_000)
+    assert [] == bills.take()
