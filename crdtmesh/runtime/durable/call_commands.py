@@ -178,7 +178,10 @@ class CallCommands:
             return
         scheduler = self._scheduler
         keys, dead = scheduler.index.keys(name), scheduler.dead_letters.index.keys(name)
-        if keys:
+        if len({call.actor.system for call in map(scheduler.schedules.find, keys) if call is not None}) > 1:
+            problem = f"{len(keys)} calls in different systems have the id {name!r}; use an id from crdtmesh calls"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
+        elif keys:
             self._change(turn, lambda wall_ms: scheduler.cancellation.remove(keys))
         elif dead:
             self._change(turn, partial(scheduler.dead_letters.drop, dead[0]))
@@ -305,9 +308,8 @@ class CallCommands:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
         before = self._scheduler.crons.find(cron.key)
-        if before is not None:
-            cron = cron._replace(last_ms=before.last_ms)
-        self._agree(turn, cron.key, cron._replace(last_ms=cron.last_ms or self._kernel.wall_ms))
+        last_ms = self._kernel.agreed_ms if before is None else before.last_ms
+        self._agree(turn, cron.key, cron._replace(last_ms=last_ms))
 
     def _end(self, turn: Turn, cron: CronSchedule) -> None:
         if cron.by:

@@ -189,7 +189,7 @@ class CallList:
         dead = self._dead_keys(selection)
         first, end = selection.offset, selection.offset + count
         letters = [self._dead_letters.find(key) for key in dead[first:end]]
-        rows = [row_of(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each is not None]
+        rows = [self._row(each.call, each.key, GIVEN_UP, each.at_ms, each.reason) for each in letters if each]
         # The rows that the nodes have reported are deduplicated by id, because two nodes briefly list the timers of an
         # actor that is moving between them.
         recurring = [
@@ -271,8 +271,15 @@ class CallList:
     def _waiting_row(self, call: ScheduledCall, report: LocalCallReport) -> ListedCall:
         _, reason, again_ms = report.attempts.get(id_of(call.key), (False, "", 0))
         if self._is_running(call.key, report):
-            return row_of(call, call.key, RUNNING, call.asked_ms, reason)
-        return row_of(call, call.key, WAITING, max(call.asked_ms, again_ms), reason)
+            return self._row(call, call.key, RUNNING, call.asked_ms, reason)
+        return self._row(call, call.key, WAITING, max(call.asked_ms, again_ms), reason)
+
+    def _row(self, call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
+        """Returns a task's row. It has the stored id (`id_of`) if its caller-assigned id would select another task."""
+        row = row_of(call, key, phase, at_ms, reason)
+        if call.call_id and (self._index.keys(call.call_id) or self._dead_letters.index.keys(call.call_id)) != (key,):
+            return row._replace(id=id_of(key))
+        return row
 
     def _wall_ms(self, at_ns: int) -> int:
         return self._kernel.wall_ms + (at_ns - self._kernel.now_ns) // 1_000_000

@@ -128,6 +128,7 @@ class CronSchedules:
         workflows: writes linearizable registers.
         owns: returns whether the rendezvous hash proposes this node for an actor.
         is_offered: returns whether any node has a host of an actor.
+        redeclare: has `declare` called again if this node owns an actor. Returns False if the actor is stopped.
 
     Attributes:
         problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
@@ -141,12 +142,14 @@ class CronSchedules:
         *,
         owns: Callable[[ActorAddress], bool],
         is_offered: Callable[[ActorAddress], bool],
+        redeclare: Callable[[ActorAddress], bool],
     ) -> None:
         self._kernel = kernel
         self._schedules = schedules
         self._workflows = workflows
         self._owns = owns
         self._is_offered = is_offered
+        self._redeclare = redeclare
         self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
         self._buckets: dict[EntryKey, _Bucket] = {}
         # The keys of the buckets (registers with the progress of many schedules) that need a write. `_ready`: a
@@ -157,6 +160,8 @@ class CronSchedules:
         self._taking: set[EntryKey] = set()
         # Schedules that this node is creating, changing or removing.
         self._changing: set[EntryKey] = set()
+        # Declared schedules that this node has to remove, and that are still stored.
+        self._ending: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
         # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
         self._declared: dict[EntryKey, CronSchedule] = {}
@@ -198,6 +203,10 @@ class CronSchedules:
         schedule = schedule_from(value) if isinstance(value, bytes) else None
         if schedule is None or not isinstance(value, bytes):
             self._forget(key)
+            if known is not None:
+                # Check later whether the actor declares the schedule, because it may have been activated again while
+                # the schedule was being removed.
+                self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             return
         if schedule.times.is_interval:
             self._kernel.replica.require_format(6)
@@ -255,6 +264,7 @@ class CronSchedules:
             self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
 
     def _forget(self, key: EntryKey) -> None:
+        self._ending.discard(key)
         self._unoffered_ns.pop(key, None)
         self.problems.pop(key, None)
         actor, bucket, name = actor_of(key), self._buckets[bucket_of(key)], name_in_bucket(key)
@@ -286,7 +296,10 @@ class CronSchedules:
         for key in [key for key, declared in self._declared.items() if declared.actor == actor and key not in but]:
             del self._declared[key]
         for key, known in list(self._known.get(actor, {}).items()):
-            if not (known.schedule.by or key in but or key in self._changing):
+            if known.schedule.by or key in but:
+                self._ending.discard(key)
+            elif key not in self._changing:
+                self._ending.add(key)
                 self.change(key, None)
 
     def change(
@@ -307,7 +320,10 @@ class CronSchedules:
             else:
                 self.problems.pop(key, None)
                 self._declared.pop(key, None)
-                self.due(key)
+                if key in self._ending:  # another node may have changed the schedule first, so that it is still stored
+                    self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
+                elif self._find(key) is not None:
+                    self.due(key)
             if done is not None:
                 done(answer)
 
@@ -344,8 +360,13 @@ class CronSchedules:
     def due(self, key: EntryKey) -> None:
         """Handles a wake-up for a cron schedule, or for a register with the progress of many schedules (a bucket).
 
-        If there may be calls to store, queues the bucket for `take`. Also retries the creation of a declared schedule.
+        If there may be calls to store, queues the bucket for `take`. Also retries the creation or removal of a
+        declared schedule.
         """
+        if key in self._ending and key not in self._changing:
+            self._ending.remove(key)
+            if not self._redeclare(actor_of(key)):
+                self.end(actor_of(key))
         if is_bucket(key):
             self._ready[key] = None
         elif (known := self._find(key)) is not None:
@@ -356,6 +377,8 @@ class CronSchedules:
                 self._schedules.schedule_at(known.due_ms, key)
         elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
             self.change(key, self._declared[key])
+        else:
+            self._redeclare(actor_of(key))
 
     def take(self) -> None:
         """Starts the writes that store calls for due occurrences, up to `BUCKETS_IN_FLIGHT_MAX` at once."""
@@ -368,6 +391,8 @@ class CronSchedules:
                 continue
             if not self._owns(proposer_of(key)):
                 self._postpone(self._buckets[key])
+                if self._stored(key)[1]:  # calls are still embedded, and this node may yet have to relay them
+                    self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             elif self._kernel.lease.is_current:
                 self._take(key, self._buckets[key])
             else:

@@ -164,11 +164,7 @@ class Ownership:
         actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
         if self._needs_majority(actor):
             return Queue("\x1e".join(actor), actor, actor, True)
-        if not actor.parent:
-            return Queue(f"{system}\x1f{name}", actor, actor, False)
-        bucket = crc32(name.encode("utf-8", "surrogatepass")) % BUCKETS
-        hashed = ActorAddress(system, f"{actor.parent}\x1f{bucket}")
-        return Queue(f"{system}\x1f{hashed.name}", actor, hashed, False)
+        return _recorded_queue(actor)
 
     def permit(self, queue: Queue, *, is_busy: bool) -> Permit:
         """Returns which of a queue's due tasks this node may start. Also starts a change of owner, if one is needed.
@@ -181,6 +177,10 @@ class Ownership:
             return Permit.NONE
         if state is not LeaseState.CURRENT:
             return self._without_majority(queue, is_survivor=state is LeaseState.SURVIVOR)
+        if queue.needs_majority and self._kernel.records_owners and not self._hosts.has_host(queue.actor):
+            # Offers do not say whether an opaque state is written at the level `local`. If it is, the nodes with a host
+            # use a register for the queue. That register may still name this node, which must then transfer the queue.
+            queue = _recorded_queue(queue.actor)
         if queue.needs_majority or not self._kernel.records_owners:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
@@ -367,6 +367,16 @@ class Ownership:
             if name in self._held:
                 self._held[name].catch_up = self._kernel.lease.begin_catch_up()
             self._wake(name)
+
+
+def _recorded_queue(actor: ActorAddress) -> Queue:
+    """Returns the queue of an actor whose state is not written under ballots. A register names its owner."""
+    system, name, template = actor
+    if not template:
+        return Queue(f"{system}\x1f{name}", actor, actor, False)
+    bucket = crc32(name.encode("utf-8", "surrogatepass")) % BUCKETS
+    hashed = ActorAddress(system, f"{template}\x1f{bucket}")
+    return Queue(f"{system}\x1f{hashed.name}", actor, hashed, False)
 
 
 def _register(name: str) -> EntryKey:

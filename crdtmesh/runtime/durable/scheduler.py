@@ -6,6 +6,7 @@ them, and runs the actors' timers. Due calls go to the `CallQueue`, from which t
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
@@ -17,7 +18,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import is_block, is_dead_letter, is_outbox_call
 from crdtmesh.replication.update import Part
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.definition import ActorDefinition, StateKind
+from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.durable.call_index import SLICE, CallIndex
 from crdtmesh.runtime.durable.call_list import CallList
 from crdtmesh.runtime.durable.call_queue import CallQueue
@@ -122,6 +123,7 @@ class Scheduler:
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
         messages.limits.add_dead_letter = self.add_dead_letter
         outbox.calls_named = self.index.named
+        outbox.index_call = partial(self.index.changed, is_stored=True)
         self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers(kernel, router.owns)
         self.crons = CronSchedules(
@@ -130,6 +132,7 @@ class Scheduler:
             workflows,
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
+            redeclare=self._redeclare,
         )
         self.projections = Projections(
             kernel, self.schedules, workflows, activations=activations, owns=self._runs_work_of, arm=self._arm
@@ -291,7 +294,9 @@ class Scheduler:
         try:
             about = CallDetails(by=extra.by) if self._kernel.all_support_work else NOTHING
             call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)
-            self.schedules.add(extra.scheduled_ms, call, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
+            wall_ms, now_ms = self._kernel.wall_ms, self._kernel.agreed_ms
+            key = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)[0]
+            self.index.changed(key, is_stored=True)  # the next call in the same batch may replace this call
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
             code, message = refusal(error)
@@ -370,12 +375,13 @@ class Scheduler:
     def _cancel(self, request: ScheduledCall) -> None:
         """Executes a stored request, made by an actor's turn, to cancel durable calls.
 
-        The node that wrote the cancellation executes it at once, because only that node is sure to have the calls that
-        it names. Other nodes execute it after a pause, in case the writer has stopped.
+        The node that wrote the cancellation executes it at once, also after a restart, because only that node is sure
+        to have the calls that it names. Other nodes execute it after a pause, in case the writer has stopped.
         """
         replica = self._kernel.replica
         view = replica.read(request.key)
-        is_writer = view is not None and replica.writer_of(request.key, min(view.store)) == replica.replica_id
+        writer = b"" if view is None else replica.writer_of(request.key, min(view.store))
+        is_writer = writer == replica.replica_id or writer in self._kernel.earlier_runs
         if is_writer or (request.key in self._deferred and self._kernel.lease.may_run_own_work):
             self.cancellation.carry_out(request)
         else:
@@ -423,22 +429,23 @@ class Scheduler:
             if self._kernel.all_support_work:
                 self.crons.declare(definition)
 
+    def _redeclare(self, actor: ActorAddress) -> bool:
+        """Has `_take_over` compare an actor's cron schedules with its code. Returns False if the actor is stopped."""
+        if actor not in self._timed:
+            return False
+        self._timed.spawned(actor)
+        self._arm()
+        return True
+
     def _fire_timer(self, actor: ActorAddress, action: str) -> None:
         before = self._timer_calls.get((actor, action))
         if before is not None and self._workflows.is_in_flight(before):
             return
-        definition = self._hosts.definition(actor)
-        if not self._router.owns(actor):
+        if not self._router.owns(actor):  # the new owner finds the actor in the registry, and runs its timers
             self._timers.stop(actor)
             self._timer_calls.pop((actor, action), None)
-            if definition is not None and definition.state is StateKind.MERGED:
-                # This node no longer owns the actor, but a call to an actor with CRDT state would still run here. Skip
-                # the call, because the new owner runs the timer already.
-                return
-            # This node no longer owns the actor. One last call activates it at its new owner, which starts the timers
-            # there.
-            self._workflows.call(actor, action, NOOP_URL, b"", CallExtra({}, actor), now_ns=self._kernel.now_ns)
             return
+        definition = self._hosts.definition(actor)
         if definition is not None and action not in dict(definition.timers):
             self._timers.activated(definition, now_ns=self._kernel.now_ns)  # the actor was redeclared with other timers
             return

@@ -38,6 +38,9 @@ class TimerRegistry:
         for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
             self.changed(key)
 
+    def __contains__(self, actor: ActorAddress) -> bool:
+        return actor in self._known
+
     def remember(self, actor: ActorAddress, *, wall_ms: int) -> None:
         """Records in the replicated state that an actor's timers are running. Does nothing on a read-only node."""
         if actor not in self._known:

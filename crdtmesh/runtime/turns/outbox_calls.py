@@ -70,6 +70,8 @@ class OutboxCalls:
     Attributes:
         all_support_calls: all known nodes support outbox calls.
         calls_named: takes a system and a caller-chosen call id, and returns the keys of the stored calls with that id.
+        index_call: takes the key of a call that is about to be written, so that `calls_named` finds the call before
+            the replica reports the write.
     """
 
     def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher) -> None:
@@ -78,6 +80,7 @@ class OutboxCalls:
         self._messages = messages
         self.all_support_calls = False
         self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
+        self.index_call: Callable[[EntryKey], None] = lambda key: None
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None.
@@ -96,6 +99,9 @@ class OutboxCalls:
                     calls = self._cancelling(turn, number, effect, calls, state)
                 if effect.action != CANCEL_ACTION:
                     calls.append(self._durable_call(turn, number, effect))
+            if any(CALL_ID_METADATA in effect.metadata for _, effect in kept):
+                for call in calls:  # the next turn in the same batch of results may replace or cancel the call
+                    self.index_call(call.part(state)[0])
             if workflow.broadcast is not None and has_message:
                 calls += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
             turn.outbox_calls = tuple(calls)

@@ -19,10 +19,14 @@ from crdtmesh.runtime.durable.cron_progress import (
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS
+from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.linearizable_registers import found_in
 from crdtmesh.runtime.state.opaque_state import current
+from tests.unit.crdtmesh.runtime.durable.test_scheduler import restart
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
 
 MINUTE_MS = 60_000
@@ -312,3 +316,73 @@ def test_restarts_do_not_starve_an_interval_timer_that_began_under_a_fast_clock(
         node.lose(host)
         node.runtime._scheduler.end(REPORT)  # as a restart does
     assert [0, 0, 1] == seen
+
+
+def test_occurrence_that_was_claimed_just_before_a_crash_runs_when_a_host_returns_late(monkeypatch):
+    node = agreeing()
+    node.connect(reporting("0 * * * *"))
+    after(node, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(OutboxRelay, "_move", lambda *_: False)  # the node stops before it relays the call
+        after(node, 60 * MINUTE_MS - node.wall_ms % (60 * MINUTE_MS))
+    restart(node)
+    node.runtime.use_ballots(has_ballots=True)
+    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    after(node, MINUTE_MS)
+    host = node.connect(reporting("0 * * * *"))
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+
+
+def test_schedule_continues_if_its_actor_is_called_while_it_is_being_stopped():
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.is_disk_held = True
+    node.runtime.at(node.now_ns, node.wall_ms).stop(CALLER, 900, REPORT)
+    node.call(REPORT, "echo")
+    after(node, 1)
+    node.is_disk_held = False
+    node.sync()
+    assert 1 == ticks(host)
+    after(node, 10_000)
+    after(node, MINUTE_MS)
+    assert 1 == ticks(host)
+
+
+def test_schedule_of_a_stopped_actor_stays_removed():
+    node = agreeing()
+    host = node.connect(reporting())
+    after(node, 1)
+    node.runtime.at(node.now_ns, node.wall_ms).stop(CALLER, 900, REPORT)
+    for _ in range(3):
+        after(node, MINUTE_MS)
+    assert (0, []) == (ticks(host), list(node.runtime.crons))
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_failed_removal_of_a_declared_schedule_is_retried(monkeypatch, is_deleted):
+    node, instance = agreeing(), REPORT._replace(name="mary", parent="report")
+    host = node.connect(reporting(kind=Kind.UNNAMED))
+    node.call(instance, "echo")
+    ticks(host)
+    after(node, 1)
+    assert 1 == len(list(node.runtime.crons))
+    failure = CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "no majority")
+    with monkeypatch.context() as patch:
+        patch.setattr(node.runtime.crons, "write", lambda *_, done: done(failure))
+        if is_deleted:
+            node.runtime.at(node.now_ns, node.wall_ms).forget(instance)
+        else:
+            node.connect(reporting("", kind=Kind.UNNAMED))
+        after(node, 1)
+    after(node, 10_000)
+    assert [] == list(node.runtime.crons)
+
+
+def test_creating_the_same_schedule_again_succeeds():
+    node = agreeing()
+    node.connect(reporting(""))
+    for _ in range(2):
+        scheduled(node, CronSchedule(REPORT, "echo", parse_cron("0 6 * * *"), by="anna"))
+        assert node.reply(node.calls)

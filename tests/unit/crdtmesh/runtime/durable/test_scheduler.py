@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.levels import LOCAL
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -32,6 +33,7 @@ from tests.unit.crdtmesh.runtime.mesh import (
     deliver,
     link,
     link_voters,
+    run,
     unlink,
 )
 
@@ -49,8 +51,9 @@ def later(node: Node, delay_ms: int) -> CallExtra:
 
 def restart(node: Node) -> None:
     """A new runtime on the state of the old one, without hosts."""
+    placement = Placement(node.name, b"key")
     node.runtime = Runtime(
-        RuntimeOptions(), placement=Placement("a", b"key"), replica=node.replica, encode_state=lambda *_: b"", now_ns=0
+        RuntimeOptions(), placement=placement, replica=node.replica, encode_state=lambda *_: b"", now_ns=0
     )
 
 
@@ -482,3 +485,45 @@ def test_a_node_that_drains_is_not_woken_for_timers() -> None:
 
     assert [] == host.take()
     assert wanted_ns is None or wanted_ns > node.now_ns
+
+
+@pytest.mark.parametrize("first", ["a", "b"])
+@pytest.mark.parametrize("is_stateful", [False, True])
+def test_timer_fires_once_after_a_node_has_joined(first, is_stateful):
+    nodes = {name: Node(name) for name in "ab"}
+    actor = definition(ECHO, timers=(("add", 60_000),), is_stateful=is_stateful)
+    hosts = {name: node.connect(actor) for name, node in nodes.items()}
+    nodes[first].enlist(first)
+    nodes[first].call(ECHO, "echo")
+    assert ["echo"] == answer_all(hosts[first])
+    link_voters(*nodes.values())
+    runs = 0
+    for _ in range(13):
+        run(5_000, *nodes.values())
+        runs += sum(answer_all(host).count("add") for host in hosts.values())
+    assert 1 == runs
+
+
+@pytest.mark.parametrize("first", ["a", "b"])
+def test_node_that_restarted_without_a_host_hands_over_the_calls_of_a_locally_written_state(first):
+    nodes = {name: Node(name) for name in "ab"}
+    old, new = nodes.pop(first), nodes.popitem()[1]
+    actor = definition(ECHO, is_stateful=True, write_level=LOCAL)
+    host = old.connect(actor)
+    link_voters(old, new)
+    for node in (old, new):
+        node.runtime.use_ballots(has_ballots=True)
+        node.runtime.record_owners(is_enabled=True)
+    old.call(ECHO, "echo", extra=later(old, 1))
+    old.call(ECHO, "echo", extra=later(old, 10_000))
+    run(2_000, old, new)
+    assert ["echo"] == answer_all(host)
+    run(500, old, new)
+    unlink(old, new)
+    restart(old)
+    old.runtime.use_ballots(has_ballots=True)
+    old.runtime.record_owners(is_enabled=True)
+    host = new.connect(actor)
+    link(old, new)
+    run(15_000, old, new)
+    assert ["echo"] == answer_all(host)

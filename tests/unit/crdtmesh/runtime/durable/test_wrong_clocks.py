@@ -2,9 +2,12 @@
 
 import pytest
 
+from crdtmesh.common.cron_times import parse_cron
+from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import stored_call
+from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
 from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
@@ -69,3 +72,14 @@ def test_unmarked_call_of_an_older_node_whose_clock_is_ahead_runs_at_once():
     a.runtime._scheduler.schedules.add(a.wall_ms + 1, call, wall_ms=a.wall_ms, now_ms=0)
     run(1_000, a, b)
     assert 1 == sum(len(answer_all(host)) for host in hosts)
+
+
+def test_schedule_that_is_created_under_a_fast_clock_skips_no_occurrence():
+    a, b, _ = two_voters()
+    a.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    a.runtime.use_ballots(has_ballots=True)
+    a.wall_ms += HOUR_MS
+    asked(a, "schedule", CronSchedule(ECHO, "echo", parse_cron("* * * * *"), by="anna", last_ms=a.wall_ms))
+    run(500, a, b)
+    (schedule,) = a.runtime.crons
+    assert schedule.last_ms <= b.wall_ms
