@@ -75,9 +75,10 @@ class _Run:
         pinned_in: the key of the target's opaque state, if that state deduplicates the task (`turns.task_pins`); else
             None.
         result: the payload of its reply, if a publisher has asked for it.
+        copy: a second copy of the message, with the same key, that was taken during this attempt and waits for its end.
     """
 
-    __slots__ = ("number", "pinned_in", "queue", "result", "task", "task_list")
+    __slots__ = ("copy", "number", "pinned_in", "queue", "result", "task", "task_list")
 
     def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
         self.task_list = task_list
@@ -86,6 +87,7 @@ class _Run:
         self.number = 0
         self.pinned_in: EntryKey | None = None
         self.result = b""
+        self.copy: ScheduledCall | None = None
 
     def read(self, payload: bytes) -> None:
         """Keeps the payload of the reply."""
@@ -315,8 +317,12 @@ class Dispatcher:
 
     def _admit(self, run: _Run) -> None:
         key = run.task.key
-        if key in self._runs:
-            return  # it was removed and stored again while running; the running attempt decides its outcome
+        if (running := self._runs.get(key)) is not None:
+            # The task was removed and stored again while running, and the running attempt decides its outcome. That
+            # does not hold for the second copy of a message, which has to be removed separately.
+            if run.task.removal != running.task.removal:
+                running.copy = run.task
+            return
         withheld_ns = self._withheld.get(id_of(key), 0) if self._withheld else 0
         if withheld_ns > self._kernel.now_ns:
             self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
@@ -419,6 +425,8 @@ class Dispatcher:
         """
         name = run.queue.name
         del self._runs[run.task.key]
+        if run.copy is not None:
+            self._put_back(run.task_list, run.copy)
         self._busy[name] -= 1
         if not self._busy[name]:
             del self._busy[name]
@@ -440,6 +448,7 @@ class Dispatcher:
     def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         """Pauses a failed task until its next attempt, or makes it a dead letter. A removed task is only forgotten."""
         task, failures = run.task, self.attempts.of(run.task_list, run.task)
+        failures.task = task  # the record may stem from another copy of the message, which has been removed
         is_open = self._is_open(failures)
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
         if retry is None:

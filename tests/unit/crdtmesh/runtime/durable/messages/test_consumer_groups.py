@@ -6,17 +6,18 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messaging.consumers import WINDOW_MAX
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition, link_voters, run, unlink
 
 
-def send(node, *numbers):
+def send(node, *numbers, operation_id=""):
     for number in numbers:
         node.calls += 1
         broadcast = Broadcast(TOPIC, "", TYPE_URL, str(number).encode(), is_kept=True)
-        node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast)
+        node.runtime.at(node.now_ns, node.wall_ms).publishing.send(CALLER, node.calls, SYSTEM, broadcast, operation_id)
     node.flush()
     return node.calls
 
@@ -156,3 +157,22 @@ def test_lag_names_the_topic_and_the_oldest_waiting_message():
     node.advance(60_000)
     send(node, 1, 2)
     assert [(BILLS, TOPIC, 2, node.wall_ms)] == [lag[:4] for lag in node.runtime.consumer_lags()]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_ordered_delivery_continues_if_one_copy_of_a_retried_publish_is_removed(is_running):
+    node = keeping()
+    host = node.connect(named("book"))
+    send(node, 0, 0, operation_id="retried")
+    send(node, 1)
+    node.advance(1)
+    (turn,) = host.take()
+    scheduler = node.runtime._scheduler
+    (first_copy,) = scheduler._dispatcher
+    if not is_running:
+        host.answer([], [(turn.number, "not now", ErrorCode.HANDLER_ERROR)])
+    scheduler.schedules.end([first_copy], wall_ms=node.wall_ms)  # as an operator or another node would
+    node.advance(1)
+    (turn,) = [turn] if is_running else host.take()
+    host.answer([], [(turn.number, "not now", ErrorCode.HANDLER_ERROR)])
+    assert [[("book", 0), ("book", 1)]] == consume([host], lambda: node.advance(1_000), 6)
