@@ -212,9 +212,15 @@ class Attempts:
     def interrupt(self, host: HostId | None) -> list[str]:
         """Cancels the running jobs of one host, or of all hosts, so that they can start again. Returns their ids.
 
-        The interruption counts neither as a failure nor as a crash.
+        The interruption counts neither as a failure nor as a crash. A job that `host` has answered is left alone,
+        because it no longer needs the host: its result waits only for the calls that the handler requested.
         """
-        attempts = [each for each in self._by_job.values() if host is None or each.host == host]
+        self.collect()
+        attempts = [
+            each
+            for each in self._by_job.values()
+            if host is None or (each.host == host and each.turn.phase is TurnPhase.DISPATCHED)
+        ]
         for attempt in attempts:
             self._stop(attempt)
             record = self._store.find(attempt.job.id)

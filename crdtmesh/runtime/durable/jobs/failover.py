@@ -39,6 +39,7 @@ class Failover:
         self._offers = instances.remote_offers
         self._routes = routes
         self._missing_since: dict[str, int] = {}
+        self._voters: frozenset[str] = frozenset()
         self.failed: frozenset[str] = frozenset()
 
     def is_missing(self, node: str) -> bool:
@@ -49,8 +50,14 @@ class Failover:
         return not is_linked and not self._offers.is_live(node)
 
     def update(self) -> frozenset[str]:
-        """Updates the set of failed job owners, and returns the nodes that were added. Complexity: O(nodes)."""
-        now_ns, before = self._kernel.now_ns, self.failed
+        """Updates the set of failed job owners, and returns those whose jobs must be examined. Complexity: O(nodes).
+
+        These are the owners that have just failed. If the voter list has changed, they are all failed owners, because
+        `is_protected` and `is_successor` depend on that list.
+        """
+        now_ns, voters = self._kernel.now_ns, self._lease.voters
+        before: frozenset[str] = self.failed if voters == self._voters else frozenset()
+        self._voters = voters
         missing = [node for node in self._store.index.owners if node != self._here and self.is_missing(node)]
         self._missing_since = {node: self._missing_since.get(node, now_ns) for node in missing}
         self.failed = frozenset(node for node in missing if self._has_failed(node))

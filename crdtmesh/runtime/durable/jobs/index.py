@@ -98,10 +98,12 @@ class JobIndex:
         before = self._entries.get(job.id)
         is_same_time = before is not None and before.due_ms == job.due_ms
         was_delayed = before is not None and before.stage is _Stage.DELAYED
-        if job.run.is_running:
-            stage = _Stage.RUNNING
-        elif job.due_ms > now_ms and (was_delayed or not is_same_time):
+        # The due time comes first. If one of two voters retries a job in place of the other, the version of the missing
+        # owner may still say that the job is running.
+        if job.due_ms > now_ms and (was_delayed or not is_same_time):
             stage = _Stage.DELAYED
+        elif job.run.is_running:
+            stage = _Stage.RUNNING
         else:
             stage = _Stage.WAITING
         group = self._groups.get(job.kind) or self._groups.setdefault(job.kind, _Group(job.kind))

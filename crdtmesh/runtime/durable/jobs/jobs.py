@@ -59,6 +59,8 @@ SLICE: Final = 200
 
 _CALL_LOST: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's argument is on no node")
 
+_LANES: Final = (Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT, Lane.FAILOVER)
+
 _WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
 
@@ -324,14 +326,17 @@ class Jobs:
         job = record.job
         if job.id in self._store.marked_running or job.id in self._attempts or self._index.is_delayed(job.id):
             return None
-        if not self._may_start_as_owner(job) and not self._may_start_as_survivor(job):
+        is_owner = self._may_start_as_owner(job)
+        if not is_owner and not self._may_start_as_survivor(job):
             return None
         if any(each.run.is_running and not self._failover.is_missing(each.node) for each in record.failovers):
             self._review_after(job.id, CHECK_NS)  # the other of two voters started it during a partition
             return None
         if job.id in self._store.accepted_alone and not self._lease.may_run_own_work:
             return Lane.IMMEDIATE
-        return Lane.SUSPECT if job.is_suspect else Lane.NORMAL
+        if job.is_suspect:
+            return Lane.SUSPECT
+        return Lane.NORMAL if is_owner else Lane.FAILOVER
 
     def _may_start_as_owner(self, job: Job) -> bool:
         if job.node != self._here:
@@ -369,7 +374,7 @@ class Jobs:
 
     def _dispatch(self, kind: Kind) -> None:
         """Starts an action's queued jobs or passes them to other nodes, by priority, while hosts have capacity."""
-        lanes = [Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
+        lanes = [*_LANES] if self._lease.may_run_own_work else [Lane.IMMEDIATE]
         for _ in range(sys.maxsize if self._router.is_draining else SLICE):
             first = self._ready.first(kind, lanes)
             if first is None:

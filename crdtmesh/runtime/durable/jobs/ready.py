@@ -25,6 +25,8 @@ class Lane(enum.IntEnum):
 
     They may start during the grace period after the loss of the majority, in which all other jobs wait.
     """
+    FAILOVER = enum.auto()
+    """Jobs that one of exactly two voters runs in place of the other. They cannot be transferred to another node."""
 
 
 class _Heap:

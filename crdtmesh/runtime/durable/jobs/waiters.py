@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from crdtmesh.runtime.durable.jobs.records import Job
+from crdtmesh.runtime.durable.jobs.records import DROPPED, Job
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED
+from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_CHANGED, STATE_UNCHANGED
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.turns.replies import Replies
@@ -42,8 +42,8 @@ class JobWaiters:
                 continue
             if not (job.is_final if seen is None else job.version != seen):
                 self._waiting.setdefault(job.id, []).append((turn, seen))
-            elif turn.has_written:  # the waiter is an operator's request to drop the job
-                self._replies.hold(turn, STATE_CHANGED, b"")
+            elif turn.has_written:  # the waiter is an operator's request to drop the job, which may have ended first
+                self._replies.hold(turn, STATE_CHANGED if job.failure == DROPPED else STATE_UNCHANGED, b"")
             else:
                 self._replies.reply(turn, NO_PAYLOAD, b"")
 

@@ -1,0 +1,108 @@
+"""Jobs whose host, owner or voter list changes at an awkward moment."""
+
+from crdtmesh.common.retry_policy import RetryPolicy
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.levels import voters_key
+from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
+from crdtmesh.runtime.workflow import Invocation, Workflow
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
+from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
+from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import GRACE_MS, running_at_a
+from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, TYPE_URL, definition
+
+
+def remove_voter(cluster, name, *, at):
+    operations = [Operation("remove", (name,))]
+    cluster[at].replica.update(voters_key("_mesh"), operations, ticket=None, wall_ms=cluster[at].wall_ms)
+    cluster.deliver()
+
+
+def test_job_whose_outbox_awaits_the_disk_does_not_run_again_when_its_host_leaves():
+    node, host = node_with_host()
+    submit(node)
+    (turn,) = host.take()
+    newer = node.connect(definition(ECHO))
+    call = Invocation(STOCK, "increment", TYPE_URL, b"", True, None, {}, node.wall_ms + 60_000, ())
+    node.is_disk_held = True
+    host.answer([(turn.number, TYPE_URL, b"done", TurnEffects((), workflow=Workflow((call,), None, None)))], [])
+    node.runtime.host_leaving(host.id)
+    node.is_disk_held = False
+    node.sync()
+    assert ([], (TYPE_URL, b"done")) == (newer.take(), job(node).answer)
+
+
+def test_result_that_arrives_just_before_the_node_drains_is_stored():
+    node, host = node_with_host()
+    submit(node)
+    node.runtime.host_answered(host.id, [(host.take()[0].number, TYPE_URL, b"done", ())])
+    node.runtime.drain()
+    node.flush()
+    assert (TYPE_URL, b"done") == job(node).answer
+
+
+def test_survivor_of_two_voters_waits_for_the_backoff_of_a_job_that_the_owner_was_running():
+    cluster = running_at_a("ab", retries=(("echo", RetryPolicy(3, 5_000, 60_000, jitter=0.0)),))
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    host, number = cluster.turns["b"][0]
+    host.answer([], [(number, "no route", ErrorCode.HANDLER_ERROR)])
+    cluster.run(4_500)
+    assert [1, 1] == cluster.started()
+    cluster.run(1_000)
+    assert [1, 2] == cluster.started()
+
+
+def test_job_accepted_without_a_majority_is_taken_over_when_its_owner_is_removed():
+    cluster = Cluster("abcde")
+    for name in "ab":
+        cluster.isolate(name)
+    cluster.link("a", "b")
+    cluster.run(3_000)
+    cluster.submit("a")
+    cluster.run(0)
+    cluster.isolate("a")
+    for name in "cde":
+        cluster.link("b", name)
+    cluster.run(GRACE_MS)
+    assert 1 == sum(cluster.started())
+    remove_voter(cluster, "a", at="c")
+    cluster.run(GRACE_MS)
+    assert 2 == sum(cluster.started())
+
+
+def test_job_of_the_missing_voter_does_not_block_the_jobs_that_the_survivor_can_transfer():
+    cluster = Cluster()
+    remove_voter(cluster, "c", at="a")
+    cluster.run(2_000)
+    cluster.lose_hosts("b")
+    cluster.submit("a")
+    cluster.run(0)
+    assert [1, 0, 0] == cluster.started()
+    cluster.isolate("a")
+    cluster.run(GRACE_MS)
+    cluster.submit("b", "j2")
+    cluster.run(2_000)
+    assert [1, 0, 1] == cluster.started()
+
+
+def test_drop_that_loses_the_race_with_the_result_reports_that_nothing_was_dropped():
+    cluster = running_at_a()
+    cluster.finish("a")
+    call = asked(cluster["b"], "drop", "j1")
+    cluster.run(2_000)
+    assert ({b"done"}, STATE_UNCHANGED) == (cluster.outcomes(), cluster["b"].reply(call).type_url)
+
+
+def test_id_is_a_new_job_after_its_result_has_expired():
+    cluster = Cluster()
+    cluster.submit("a", is_new=False, ttl="1000")
+    cluster.run(0)
+    cluster.finish("a")
+    cluster.run(1_250)
+    cluster.submit("b", is_new=False)
+    cluster.run(1_000)
+    cluster.finish("b", b"second")
+    cluster.run(5_000)
+    assert ([1, 1, 0], {b"second"}) == (cluster.started(), cluster.outcomes())
