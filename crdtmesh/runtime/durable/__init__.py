@@ -1,12 +1,14 @@
 """Work that outlives its node: durable and delayed calls, messages, jobs, cron schedules, timers and projections.
 
 A *task* is written once, with the state of the turn that requested it, and is then only removed. Every node stores all
-tasks. Calls and messages share one delivery core. Jobs (`jobs`) have their own owners and slots, but use the same
-lease, retry decision and dead letters.
+tasks. Calls and messages share one delivery core. Jobs (`jobs`) use the same lease, heap, retry decision, rule for
+poison tasks and dead letters. They have their own dispatcher and limit, because each job has an owner and occupies a
+slot of a particular host (`docs/decisions/runtime/job-records.md`).
 
     task            `ScheduledCall`, `TaskList`, and the `Source` protocol
     scheduler       due times; routes changed entries to the other components
     call_queue      the source of calls; `messages` has the source of messages
+    keyed_heap      the priority queue of due calls, ready jobs and retries
     ownership       which node runs a queue; `witnesses` confirms that an owner is missing
     dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait
     retry           the retry decision; `attempts` counts failures and isolates poison tasks

@@ -11,11 +11,11 @@ death so that an ordinary crash does not make thousands of tasks run one after t
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator, Sequence
-from heapq import heapify, heappop, heappush
 from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 
 SUSPECT_LOSSES: Final = 2
@@ -58,7 +58,7 @@ class Attempts:
     def __init__(self) -> None:
         self._failures: OrderedDict[EntryKey, Failures] = OrderedDict()
         self._by_actor: Counter[ActorAddress] = Counter()
-        self._pauses: list[tuple[int, EntryKey]] = []
+        self._pauses: KeyedHeap[EntryKey] = KeyedHeap()
 
     def __len__(self) -> int:
         return len(self._failures)
@@ -86,6 +86,7 @@ class Attempts:
         """Drops the failure record of a call or message that has ended."""
         failures = self._failures.pop(key, None)
         if failures is not None:
+            self._pauses.remove(key)
             self._by_actor[failures.task.actor] -= 1
             if not self._by_actor[failures.task.actor]:
                 del self._by_actor[failures.task.actor]
@@ -103,7 +104,7 @@ class Attempts:
     def pause(self, failures: Failures, until_ns: int) -> None:
         """Delays a task's next attempt until `until_ns`, after which `due` returns the task."""
         failures.retry_ns = until_ns
-        heappush(self._pauses, (until_ns, failures.task.key))
+        self._pauses.put(failures.task.key, until_ns)
 
     def hurry(self, now_ns: int) -> None:
         """Makes tasks due now if their last failure was transient, such as a missing host.
@@ -112,27 +113,18 @@ class Attempts:
         """
         for failures in self._failures.values():
             if failures.is_transient and failures.retry_ns:
-                failures.retry_ns = now_ns
-        self._pauses = [(each.retry_ns, key) for key, each in self._failures.items() if each.retry_ns]
-        heapify(self._pauses)
+                self.pause(failures, now_ns)
 
     def due(self, most: int, now_ns: int) -> list[Failures]:
         """Ends the pause of up to `most` tasks whose retry is due, and returns their failure records."""
-        found: list[Failures] = []
-        while self._pauses and self._pauses[0][0] <= now_ns and len(found) < most:
-            until_ns, key = heappop(self._pauses)
-            failures = self._failures.get(key)
-            if failures is not None and failures.retry_ns == until_ns:
-                failures.retry_ns = 0
-                found.append(failures)
+        found = [self._failures[key] for key in self._pauses.pop_due(now_ns, most)]
+        for failures in found:
+            failures.retry_ns = 0
         return found
 
     def next_ns(self) -> int | None:
-        """Returns when the next retry is due, or None.
-
-        The time may be too early, because outdated items stay in the heap.
-        """
-        return self._pauses[0][0] if self._pauses else None
+        """Returns when the next retry is due, or None."""
+        return self._pauses.next_due()
 
     def sweep(self, most: int, is_open: Callable[[Failures], bool]) -> None:
         """Checks up to `most` failure records, round-robin, and drops those whose task another node has ended."""

@@ -2,13 +2,13 @@
 
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
-from heapq import heapify, heappop, heappush
 from typing import Final
 
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
+from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
@@ -24,7 +24,7 @@ class _Ready:
 
     Attributes:
         count: the number of due calls, including calls that the dispatcher has taken.
-        heap: (due time, key) of the calls that were not taken. Removed calls are skipped when they reach the top.
+        heap: the calls that were not taken, by due time.
         foreign: (due time, key) of calls that were submitted at other nodes, and were set aside because this node had
             no majority and so could run only the calls submitted at it.
     """
@@ -33,7 +33,7 @@ class _Ready:
 
     def __init__(self) -> None:
         self.count = 0
-        self.heap: list[tuple[int, EntryKey]] = []
+        self.heap: KeyedHeap[EntryKey] = KeyedHeap()
         self.foreign: list[tuple[int, EntryKey]] = []
 
 
@@ -71,7 +71,7 @@ class CallQueue:
         self.by_action.setdefault(action, OrderedDict())[call.key] = waits_ms
         ready = self._ready.setdefault(task_list, _Ready())
         ready.count += 1
-        heappush(ready.heap, (order_ms, call.key))
+        ready.heap.put(call.key, order_ms)
         self._due[call.key] = task_list, order_ms, action
         self._woken[task_list] = None
 
@@ -89,16 +89,13 @@ class CallQueue:
         if not ready.count:
             del self._ready[found[0]]
             self._woken[found[0]] = None
-        elif len(ready.heap) > 2 * ready.count + 64:
-            ready.heap = [item for item in ready.heap if item[1] in self._due]
-            heapify(ready.heap)
+        else:
+            ready.heap.remove(key)
 
     def overdue(self, task_list: TaskList, before_ms: int, most: int) -> list[EntryKey]:
         """Returns up to `most` of an actor's queued calls that have been waiting since before `before_ms`."""
         ready = self._ready.get(task_list)
-        while ready is not None and ready.heap and ready.heap[0][1] not in self._due:
-            heappop(ready.heap)
-        keys = [] if ready is None else [key for _, key in ready.heap[:most] if key in self._due]
+        keys = [] if ready is None else ready.heap.front(most)
         return [key for key in keys if self.by_action[self._due[key][2]][key] < before_ms]
 
     # --- `Source`
@@ -120,11 +117,13 @@ class CallQueue:
         """Hands out up to `most` due calls, oldest first. With `only_own`, only calls submitted at this node."""
         ready, now_ms = self._ready[task_list], self._kernel.agreed_ms
         while ready.foreign and not only_own:
-            heappush(ready.heap, ready.foreign.pop())
+            order_ms, key = ready.foreign.pop()
+            if key in self._due and key not in self._taken:
+                ready.heap.put(key, order_ms)
         found: list[ScheduledCall] = []
-        while ready.heap and len(found) < most:
-            order_ms, key = heappop(ready.heap)
-            call = self._calls.find(key) if key in self._due and key not in self._taken else None
+        while len(found) < most and (first := ready.heap.pop()) is not None:
+            order_ms, key = first
+            call = self._calls.find(key)
             if call is None:
                 continue
             due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
@@ -149,7 +148,7 @@ class CallQueue:
         """Queues a call again that the dispatcher had taken, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
-            heappush(self._ready[task_list].heap, (self._due[task.key][1], task.key))
+            self._ready[task_list].heap.put(task.key, self._due[task.key][1])
 
     def is_open(self, task: ScheduledCall) -> bool:
         """Whether a call is still stored at this node."""

@@ -8,10 +8,10 @@ import enum
 import sys
 from collections import Counter
 from collections.abc import Collection, Iterator
-from heapq import heapify, heappop, heappush
 
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
+from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.work_counts import WorkCount
 
@@ -63,7 +63,7 @@ class JobIndex:
         self._entries: dict[str, _Entry] = {}
         self._groups: dict[Kind, _Group] = {}
         self._owned: dict[str, dict[str, None]] = {}
-        self._delayed: list[tuple[int, str]] = []
+        self._delayed: KeyedHeap[str] = KeyedHeap()
 
     def __len__(self) -> int:
         """The number of unfinished jobs."""
@@ -116,20 +116,16 @@ class JobIndex:
         self._owned.setdefault(owner, {})[job.id] = None
         if stage is _Stage.WAITING:
             group.waiting.setdefault(job.id, max(job.asked_ms, job.due_ms) or now_ms)
-        elif stage is _Stage.DELAYED and not (was_delayed and is_same_time):
-            heappush(self._delayed, (job.due_ms, job.id))
+        elif stage is _Stage.DELAYED:
+            self._delayed.put(job.id, job.due_ms)
         if before is not None:
             self._release(job.id, before, entry)
 
     def remove(self, job: str) -> None:
         """Removes a job that has ended or expired; unknown ids are ignored."""
         before = self._entries.pop(job, None)
-        if before is None:
-            return
-        self._release(job, before, None)
-        if len(self._delayed) > 2 * len(self._entries) + 64:
-            self._delayed = [item for item in self._delayed if self.is_delayed(item[1])]
-            heapify(self._delayed)
+        if before is not None:
+            self._release(job, before, None)
 
     def _release(self, job: str, before: _Entry, after: _Entry | None) -> None:
         """Removes a job's old entry from the counts and lookups, except where its new entry `after` still belongs."""
@@ -137,6 +133,8 @@ class JobIndex:
         self._count(before, -1)
         if after is None or after.group is not group or after.stage is not _Stage.WAITING:
             group.waiting.pop(job, None)
+        if before.stage is _Stage.DELAYED and (after is None or after.stage is not _Stage.DELAYED):
+            self._delayed.remove(job)
         if after is None or after.owner != before.owner:
             del self._owned[before.owner][job]
             if not self._owned[before.owner]:
@@ -151,23 +149,19 @@ class JobIndex:
 
     @property
     def next_due_ms(self) -> int | None:
-        """When the next delayed job is due. The time may be too early, because the heap keeps outdated items."""
-        return self._delayed[0][0] if self._delayed else None
+        """When the next delayed job is due."""
+        return self._delayed.next_due()
 
     def take_due(self, now_ms: int, most: int) -> list[str]:
         """Marks delayed jobs whose time has come as waiting, and returns their ids."""
-        due: list[str] = []
-        while self._delayed and self._delayed[0][0] <= now_ms and len(due) < most:
-            due_ms, job = heappop(self._delayed)
-            if self.make_due(job, due_ms):
-                due.append(job)
-        return due
+        return [job for job in self._delayed.pop_due(now_ms, most) if self.make_due(job, self._entries[job].due_ms)]
 
     def make_due(self, job: str, due_ms: int) -> bool:
         """Marks a job as waiting if it is delayed until `due_ms`. Returns whether it was."""
         entry = self._entries.get(job)
         if entry is None or entry.stage is not _Stage.DELAYED or entry.due_ms != due_ms:
             return False
+        self._delayed.remove(job)
         self._count(entry, -1)
         entry.stage = _Stage.WAITING
         self._count(entry, 1)

@@ -18,7 +18,6 @@ state.
 import sys
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
-from heapq import heappop, heappush
 from typing import Final
 
 from crdtmesh.replication.outputs import EntryKey, TicketEvent
@@ -34,6 +33,7 @@ from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind,
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
+from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, UPGRADE_MS_MAX, decide
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
@@ -59,7 +59,7 @@ SLICE: Final = 200
 
 _CALL_LOST: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "the job's argument is on no node")
 
-_LANES: Final = (Lane.IMMEDIATE, Lane.NORMAL, Lane.SUSPECT, Lane.FAILOVER)
+_LANES: Final = tuple(Lane)
 
 _WITHOUT_MAJORITY: Final = (LeaseState.ISOLATED, LeaseState.SURVIVOR)
 
@@ -100,11 +100,10 @@ class Jobs:
         # This node's jobs that must be examined again when the node gains or loses its majority.
         self._on_lease: dict[str, None] = {}
         # The jobs to examine (`_review`): `_backlog` as soon as possible, `_reviews` at a set time, and `_retries` when
-        # their backoff ends. An item of `_retries` includes the job's due time, to detect that it is outdated.
+        # their backoff ends. A key of `_retries` includes the job's due time, to detect that it is outdated.
         self._backlog: OrderedDict[str, None] = OrderedDict.fromkeys(store.load())
-        self._reviews: list[tuple[int, str]] = []
-        self._review_ns: dict[str, int] = {}
-        self._retries: list[tuple[int, str, int]] = []
+        self._reviews: KeyedHeap[str] = KeyedHeap()
+        self._retries: KeyedHeap[tuple[str, int]] = KeyedHeap()
         kernel.lease.listeners.append(self._lease_changed)
         self._arm()
 
@@ -421,13 +420,13 @@ class Jobs:
 
     def _review_after(self, job: str, delay_ns: int) -> None:
         at_ns = self._kernel.now_ns + delay_ns
-        if at_ns < self._review_ns.get(job, NEVER_NS):
-            self._review_ns[job] = at_ns
-            heappush(self._reviews, (at_ns, job))
+        before_ns = self._reviews.rank_of(job)
+        if before_ns is None or at_ns < before_ns:
+            self._reviews.put(job, at_ns)
             self._kernel.timers.arm_by(TimedTask.JOBS, at_ns)
 
     def _retry_after(self, job: Job, delay_ns: int) -> None:
-        heappush(self._retries, (self._kernel.now_ns + delay_ns, job.id, job.due_ms))
+        self._retries.put((job.id, job.due_ms), self._kernel.now_ns + delay_ns)
         self._arm()
 
     def tick(self, *, now_ns: int) -> None:
@@ -443,20 +442,14 @@ class Jobs:
             # frees host capacity that it shares with jobs.
             self._woken.update(dict.fromkeys(self._ready.kinds))
         self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
-        while self._retries and self._retries[0][0] <= now_ns:
-            _, name, due_ms = heappop(self._retries)
+        for name, due_ms in self._retries.pop_due(now_ns, len(self._retries)):
             if self._index.make_due(name, due_ms):
                 self._backlog[name] = None
         for _ in range(min(SLICE, len(self._backlog))):
             name = self._backlog.popitem(last=False)[0]
             self._review(name, self._store.find(name))
-        for _ in range(SLICE):
-            if not self._reviews or self._reviews[0][0] > now_ns:
-                break
-            at_ns, name = heappop(self._reviews)
-            if self._review_ns.get(name) == at_ns:
-                del self._review_ns[name]
-                self._review(name, self._store.find(name), is_overdue=True)
+        for name in self._reviews.pop_due(now_ns, SLICE):
+            self._review(name, self._store.find(name), is_overdue=True)
 
     def next_ns(self) -> int | None:
         """Returns when to call `tick` next, or None. The time may be earlier than necessary."""
@@ -464,10 +457,10 @@ class Jobs:
         if self._backlog:
             return now_ns
         next_ns = min(self._attempts.next_ns(), self._check_ns if self._index else NEVER_NS)
-        if self._reviews:
-            next_ns = min(next_ns, self._reviews[0][0])
-        if self._retries:
-            next_ns = min(next_ns, self._retries[0][0])
+        if (review_ns := self._reviews.next_due()) is not None:
+            next_ns = min(next_ns, review_ns)
+        if (retry_ns := self._retries.next_due()) is not None:
+            next_ns = min(next_ns, retry_ns)
         if (due_ms := self._index.next_due_ms) is not None:
             next_ns = min(next_ns, now_ns + min(CHECK_NS, max(0, due_ms - self._kernel.agreed_ms) * MS_NS))
         return None if next_ns == NEVER_NS else next_ns

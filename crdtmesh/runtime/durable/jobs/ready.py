@@ -1,14 +1,11 @@
 """Queues the jobs that this node may start, by actor and action: highest priority first, then oldest first."""
 
 import enum
-from collections.abc import Iterable
-from heapq import heapify, heappop, heappush
-from typing import TypeAlias
+from collections.abc import Collection, Iterable
+from typing import Any
 
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
-
-_Item: TypeAlias = tuple[int, int, int, str]
-"""A queued job, in sort order: its negated priority, when it was first due, a sequence number, and its id."""
+from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 
 
 class Lane(enum.IntEnum):
@@ -29,27 +26,13 @@ class Lane(enum.IntEnum):
     """Jobs that one of exactly two voters runs in place of the other. They cannot be transferred to another node."""
 
 
-class _Heap:
-    """The queued jobs of one actor, action and `Lane`.
-
-    Removal is lazy: an item stays until it reaches the top, or until removed items outnumber the live ones.
-    """
-
-    __slots__ = ("count", "items", "kind", "lane")
-
-    def __init__(self, kind: Kind, lane: Lane) -> None:
-        self.kind = kind
-        self.lane = lane
-        self.items: list[_Item] = []
-        self.count = 0
-
-
 class ReadyJobs:
     """The jobs that wait at this node for a host with free capacity. Insertion and removal take amortised O(log n)."""
 
     def __init__(self) -> None:
-        self._heaps: dict[Kind, dict[Lane, _Heap]] = {}
-        self._members: dict[str, tuple[_Heap, _Item]] = {}
+        # A job's rank is its negated priority, when it was first due, and a sequence number.
+        self._heaps: dict[Kind, dict[Lane, KeyedHeap[str]]] = {}
+        self._members: dict[str, tuple[Kind, Lane]] = {}
         self._sequence = 0
 
     @property
@@ -63,46 +46,36 @@ class ReadyJobs:
 
     def put(self, job: Job, lane: Lane) -> None:
         """Adds a job to the queue for its start condition (`lane`). If it is there already, it keeps its position."""
-        member = self._members.get(job.id)
-        if member is not None and member[0].lane is lane and member[0].kind == job.kind:
-            return
-        self.remove(job.id)
-        lanes = self._heaps.setdefault(job.kind, {})
-        heap = lanes.get(lane) or lanes.setdefault(lane, _Heap(job.kind, lane))
+        kind, member = job.kind, self._members.get(job.id)
+        if member is not None:
+            if member[1] is lane and member[0] == kind:
+                return
+            self.remove(job.id)
+        lanes = self._heaps.setdefault(kind, {})
+        if lane not in lanes:
+            lanes[lane] = KeyedHeap()
         self._sequence += 1
-        item = (-job.priority, job.asked_ms, self._sequence, job.id)
-        heappush(heap.items, item)
-        heap.count += 1
-        self._members[job.id] = heap, item
+        lanes[lane].put(job.id, (-job.priority, job.asked_ms, self._sequence))
+        self._members[job.id] = kind, lane
 
     def remove(self, job: str) -> None:
         """Removes a job; unknown ids are ignored."""
         member = self._members.pop(job, None)
         if member is None:
             return
-        heap = member[0]
-        heap.count -= 1
-        if not heap.count:
-            del self._heaps[heap.kind][heap.lane]
-            if not self._heaps[heap.kind]:
-                del self._heaps[heap.kind]
-        elif len(heap.items) > 2 * heap.count + 64:
-            heap.items = [item for item in heap.items if self._is_queued(item)]
-            heapify(heap.items)
+        kind, lane = member
+        lanes = self._heaps[kind]
+        lanes[lane].remove(job)
+        if not len(lanes[lane]):
+            del lanes[lane]
+            if not lanes:
+                del self._heaps[kind]
 
-    def first(self, kind: Kind, lanes: Iterable[Lane]) -> tuple[str, Lane] | None:
+    def first(self, kind: Kind, lanes: Collection[Lane]) -> tuple[str, Lane] | None:
         """Returns (id, lane) of an action's next job to start, from the queues (`lanes`) that are allowed; or None."""
-        best: tuple[_Item, Lane] | None = None
-        for lane in lanes:
-            heap = self._heaps.get(kind, {}).get(lane)
-            if heap is None:
-                continue
-            while not self._is_queued(heap.items[0]):
-                heappop(heap.items)
-            if best is None or heap.items[0] < best[0]:
-                best = heap.items[0], lane
-        return None if best is None else (best[0][3], best[1])
-
-    def _is_queued(self, item: _Item) -> bool:
-        member = self._members.get(item[3])
-        return member is not None and member[1][2] == item[2]
+        best: tuple[Any, str, Lane] | None = None
+        for lane, heap in self._heaps.get(kind, {}).items():
+            first = heap.first() if lane in lanes else None
+            if first is not None and (best is None or first[0] < best[0]):
+                best = first[0], first[1], lane
+        return None if best is None else (best[1], best[2])
