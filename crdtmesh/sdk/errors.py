@@ -16,12 +16,17 @@
 
 `outcome` is "not_applied" (nothing was changed, so a retry is safe) or "unknown" (the call may have taken effect, or
 may still do so).
+
+`InvalidOperation` and `InsufficientRights` are subclasses of their namesakes in `crdtmesh.crdts.errors`. Either class
+catches the error, whether it comes from a node or from a method of `ctx.state`.
 """
 
 import json
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Literal, Self
+
+from crdtmesh.crdts import errors as crdt_errors
 
 __all__ = [
     "CallError",
@@ -151,13 +156,18 @@ class StorageFailed(CallError):
     code = "storage_failed"
 
 
-class InvalidOperation(CallError):
-    """The operation doesn't exist for the type, or its arguments don't fit.
-
-    The methods of `ctx.state` raise a different class, `crdtmesh.crdts.errors.InvalidOperation`.
-    """
+# mypy objects that `outcome` is a constant in `CrdtError`, and an attribute of each error here.
+class InvalidOperation(CallError, crdt_errors.InvalidOperation):  # type: ignore[misc]
+    """The operation doesn't exist for the type, or its arguments don't fit. `ctx.state` raises it too."""
 
     code = "invalid_operation"
+
+    def __init__(self, message: str, *, outcome: Outcome = "not_applied") -> None:
+        super().__init__(message, outcome=outcome)
+
+
+class InvalidValue(InvalidOperation, crdt_errors.InvalidValue):  # type: ignore[misc]
+    """The SDK rejected a value that the mesh can't store, such as NaN or a set."""
 
 
 class Refused(HandlerError):
@@ -205,12 +215,14 @@ class Refused(HandlerError):
         error.reason, error.values, error.refusal = found["reason"], MappingProxyType(found["values"]), refusal
         return error
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The default would fail on the read-only `values`, and would pass the message to `__init__` as the reason.
+        others = {name: value for name, value in vars(self).items() if name != "values"}
+        return self._received, (str(self), self.outcome, self.refusal), others
 
-class InsufficientRights(Refused, InvalidOperation):
-    """A bounded counter can't be lowered by this amount, because this node's share of the count is too small.
 
-    The methods of `ctx.state` raise a different class, `crdtmesh.crdts.errors.InsufficientRights`.
-    """
+class InsufficientRights(Refused, InvalidOperation, crdt_errors.InsufficientRights):  # type: ignore[misc]
+    """A bounded counter can't be lowered by this amount, because the count or this node's share of it is too small."""
 
     code = "invalid_operation"
 
@@ -291,6 +303,11 @@ def _written(reason: str, values: Mapping[str, Any]) -> str:
     if len(text) > _REFUSAL_CHARS_MAX:
         raise ValueError(f"Refused: reason and values of at most {_REFUSAL_CHARS_MAX} characters, got {len(text)}")
     return text
+
+
+def as_sdk_error(error: crdt_errors.InvalidOperation) -> InvalidOperation:
+    """Converts an error of the data types, so that the classes of both packages catch it."""
+    return (InvalidValue if isinstance(error, crdt_errors.InvalidValue) else InvalidOperation)(str(error))
 
 
 def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> CallError:

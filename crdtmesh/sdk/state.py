@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar, Unpack, cast
 
@@ -12,9 +12,11 @@ from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.levels import LevelInvalid
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
 from crdtmesh.sdk.entries.swaps import SwapOptions, Swapped, swap, ttl_ms
+from crdtmesh.sdk.errors import as_sdk_error
 from crdtmesh.sdk.modes import Awaited, OfBoth, method
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.multiplex import Parts
@@ -27,6 +29,7 @@ from crdtmesh.wire.payloads import field
 __all__ = ["EntryUpdate", "Session", "StateClient", "StateEntry", "StateMethods"]
 
 Mode = TypeVar("Mode")
+T = TypeVar("T")
 
 _LINEARIZABLE_TYPE: Final = "LWWRegister"
 
@@ -211,7 +214,7 @@ class StateMethods(OfBoth[Mode]):
         """
         kind = state_pb2.UpdateStateRequest
         head = _remembered(_head, kind, system, key, parent, type_name, write, session is None, ttl, without_value)
-        rest = field(2, values.mutations_to_bytes(_listed(operations)))
+        rest = field(2, _encoded(values.mutations_to_bytes, operations))
         if operation_id:
             rest += message_of(kind, operation_id=operation_id).SerializeToString()
         request = Parts(kind, head, rest)
@@ -338,7 +341,7 @@ class StateMethods(OfBoth[Mode]):
         first, *others = (
             state_pb2.EntryUpdate(
                 key=_key(system, entry_key(update.key, update.parent), update.type_name),
-                mutations=values.mutations_from_operations(_listed(update.operations)),
+                mutations=_encoded(values.mutations_from_operations, update.operations),
             )
             for update in updates
         )
@@ -452,12 +455,15 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
     return cast("bytes", message.SerializeToString())
 
 
-def _listed(operations: Operation | Sequence[Operation]) -> Sequence[Operation]:
+def _encoded(encode: Callable[[Sequence[Operation]], T], operations: Operation | Sequence[Operation]) -> T:
     operations = [operations] if isinstance(operations, Operation) else operations
     for operation in operations:
         if not isinstance(operation, Operation) or not isinstance(operation.arguments, _ARGUMENTS):
             raise TypeError(f'operations: expected such as Operation("add", ("milk",)), got {operation!r:.64}')
-    return operations
+    try:
+        return encode(operations)
+    except InvalidOperation as error:
+        raise as_sdk_error(error) from None
 
 
 def _entry(key: state_pb2.StateKey, value: values_pb2.Value, *, expires_at: float | None = None) -> StateEntry:

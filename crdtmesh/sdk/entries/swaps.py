@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, TypedDict, TypeVar
 
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.sdk.entries.read_values import readable
 from crdtmesh.sdk.entries.sessions import Session, in_session
+from crdtmesh.sdk.errors import as_sdk_error
 from crdtmesh.sdk.transport.multiplex import Parts
 from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
@@ -88,11 +90,11 @@ async def swap(
         InvalidValue: a value is not a value that the mesh can store; nothing was sent.
     """
     kind: Any
-    fields: dict[str, Any] = {"value": values.data_from_plain(value), "operation_id": operation_id}
+    fields: dict[str, Any] = {"value": _data(value), "operation_id": operation_id}
     method, kind = "State.Swap", state_pb2.SwapRequest
     if expected is not ANYTHING:
         method, kind = "State.CompareAndSet", state_pb2.CompareAndSetRequest
-        fields["expected"] = values.data_from_plain(expected)
+        fields["expected"] = _data(expected)
     head = kind(key=key, ttl_ms=ttl_ms(ttl), without_token=session is None)
     request = Parts(kind, head.SerializeToString(), kind(**fields).SerializeToString())
     response = await in_session(unary, method, request, timeout, session=session, system=key.system)
@@ -102,3 +104,10 @@ async def swap(
         previous=readable(values.plain_from_data(response.previous, depth=-1, is_read=True)),
         version=response.version,
     )
+
+
+def _data(value: PlainValue) -> Any:
+    try:
+        return values.data_from_plain(value)
+    except InvalidOperation as error:
+        raise as_sdk_error(error) from None

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import InvalidOperation
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.handles.base import Handle
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.modes import method

@@ -648,9 +648,9 @@ def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
 
 def _refusal(error: BaseException) -> str:
     """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise ""."""
-    if isinstance(error, InsufficientRights):
-        return Refused("insufficient_rights").refusal
-    return error.refusal if isinstance(error, Refused) else ""
+    if isinstance(error, Refused):
+        return error.refusal
+    return Refused("insufficient_rights").refusal if isinstance(error, InsufficientRights) else ""
 
 
 def _column(column: Sequence[Any], count: int, default: Any) -> Any:

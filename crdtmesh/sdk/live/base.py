@@ -15,6 +15,7 @@ from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX, PlainValue
 from crdtmesh.crdts.errors import InvalidValue, shorten
+from crdtmesh.sdk.errors import as_sdk_error
 
 # Values of these classes are the same after they are stored and read back, so they need no normalizing. `float` is not
 # among them, because -0.0 is stored as 0.0.
@@ -129,11 +130,11 @@ def identify(value: Any) -> tuple[bytes, PlainValue]:
     """
     try:
         key = values.encode(value)
-    except InvalidValue:
+    except InvalidValue as error:
         read = plain(value)
         if read is value:
-            raise
-        key = values.encode(read)
+            raise as_sdk_error(error) from None
+        return identify(read)
     return key, value if type(value) in _SETTLED else _fixed(values.decode(key))
 
 

@@ -7,7 +7,8 @@ from typing import ClassVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
 from crdtmesh.crdts.counters.counter_bounded import SUM_MAX
-from crdtmesh.crdts.errors import InsufficientRights, InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InsufficientRights, InvalidOperation
 from crdtmesh.sdk.live.base import FixedDict
 from crdtmesh.sdk.live.snapshot import Snapshot
 
@@ -163,7 +164,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
         """
         _check("decrement", amount, "increment")
         if amount > self._value[0]:
-            raise InsufficientRights(f"decrement: expected at most the count of {self._value[0]}, got {amount}")
+            raise _too_much("decrement", self._value[0], amount)
         if amount:
             self._record("decrement", amount)
             self._value = self._value[0] - amount, self._value[1]
@@ -177,7 +178,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
         """
         _check("transfer", amount, "transfer from the other")
         if amount > self._value[0]:
-            raise InsufficientRights(f"transfer: expected at most the count of {self._value[0]}, got {amount}")
+            raise _too_much("transfer", self._value[0], amount)
         if amount:
             self._record("transfer", receiver, amount)
 
@@ -202,6 +203,10 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
 
     def __bool__(self) -> bool:
         return self._value[0] != 0
+
+
+def _too_much(name: str, count: int, amount: int) -> InsufficientRights:
+    return InsufficientRights("insufficient_rights", f"{name}: expected at most the count of {count}, got {amount}")
 
 
 def _check(name: str, amount: int, opposite: str) -> None:

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, ClassVar, TypeAlias, cast, overload
 
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import shorten
+from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json.json_edits import require_room
+from crdtmesh.sdk.errors import as_sdk_error
 from crdtmesh.sdk.live.base import FixedDict, Readable, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, require_text
 from crdtmesh.sdk.live.snapshot import Snapshot
@@ -63,7 +64,7 @@ class JsonObject(_View, EditableKeyed[Item]):
             InvalidOperation: the mesh can't hold a value, or it would be nested too deep; nothing was changed.
         """
         written = cast("dict[str, PlainValue]", normal(dict(fields)))
-        require_room(self._path, written)
+        _require_room(self._path, written)
         if written:
             self._document._edit("update", self._path, lambda held: {**held, **written}, written)
 
@@ -103,7 +104,7 @@ class JsonList(_View):
         """
         at = slice(index, None).indices(len(self))[0]
         written = normal(value)
-        require_room(self._path, (written,))
+        _require_room(self._path, (written,))
         self._document._edit("insert", self._path, lambda held: (*held[:at], written, *held[at:]), at, written)
 
     def append(self, value: Any) -> None:
@@ -113,7 +114,7 @@ class JsonList(_View):
     def extend(self, items: Iterable[Any]) -> None:
         """Appends several elements; raises as `insert` does."""
         written = cast("tuple[PlainValue, ...]", normal(tuple(items)))
-        require_room(self._path, written)
+        _require_room(self._path, written)
         if written:
             self._document._edit("extend", self._path, lambda held: (*held, *written), written)
 
@@ -224,7 +225,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
             InvalidOperation: the mesh can't hold a value, or it would be nested too deep; nothing was changed.
         """
         written = normal(dict(fields))
-        require_room((), written)
+        _require_room((), written)
         self._edit("set", (), lambda _: written, written)
 
     def clear(self) -> None:
@@ -255,7 +256,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     def _set(self, path: _Path, value: Any, change: Callable[[Any, PlainValue], PlainValue]) -> None:
         written = normal(value)
-        require_room(path, written)
+        _require_room(path, written)
         self._at(path[:-1])
         self._record("set", path, written)
         self._change(path[:-1], lambda held: change(held, written))
@@ -306,3 +307,10 @@ def _fresh(held: PlainValue) -> PlainValue:
     if isinstance(held, Mapping):
         return FixedDict({key: _fresh(inner) for key, inner in held.items()})
     return tuple(map(_fresh, held)) if isinstance(held, tuple | list) else held
+
+
+def _require_room(path: _Path, value: PlainValue) -> None:
+    try:
+        require_room(path, value)
+    except InvalidOperation as error:
+        raise as_sdk_error(error) from None

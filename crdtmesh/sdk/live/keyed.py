@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeVar
 
-from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.base import Readable, plain
 
 V = TypeVar("V")

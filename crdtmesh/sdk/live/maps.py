@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import ClassVar, TypeAlias, TypeVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue
-from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import FixedDict, identify, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, Keyed, require_text

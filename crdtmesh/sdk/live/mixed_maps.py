@@ -7,7 +7,8 @@ from typing import ClassVar, TypeVar, cast
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.base import FixedDict, LiveState, normal
 from crdtmesh.sdk.live.keyed import require_text
 from crdtmesh.sdk.live.registry import LIVE_TYPES, live_type

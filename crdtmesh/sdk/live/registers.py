@@ -7,7 +7,8 @@ from typing import ClassVar, Generic, cast
 
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import identify, normal
 from crdtmesh.sdk.live.sets import Elements

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import ClassVar
 
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import InvalidOperation, shorten
+from crdtmesh.crdts.errors import shorten
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.base import normal
 from crdtmesh.sdk.live.snapshot import Snapshot
 

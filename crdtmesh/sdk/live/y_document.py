@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
+from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, clocks, gathered, merged
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
+from crdtmesh.sdk.errors import InvalidOperation
 from crdtmesh.sdk.live.base import LiveState
 
 if TYPE_CHECKING:
