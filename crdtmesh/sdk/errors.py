@@ -11,7 +11,7 @@
         ├── Refused            a HandlerError that the action raised on purpose; see `reason` and `values`
         │   └── InsufficientRights   also an InvalidOperation: a bounded counter can't be lowered that far
         ├── NotConnected       none of the addresses could be reached in time; the call was never sent
-        │   └── NotTrusted     retrying won't help: a TLS file is unusable, or the two sides do not trust each other
+        │   └── NotTrusted     needs a fix: a TLS file is unusable, or the two sides do not trust each other
         └── ConnectionLost     the stream broke with the call in flight
 
 `outcome` is "not_applied" (nothing was changed, so a retry is safe) or "unknown" (the call may have taken effect, or

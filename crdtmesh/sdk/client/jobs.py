@@ -22,6 +22,7 @@ from crdtmesh.sdk.errors import (
 )
 from crdtmesh.sdk.modes import AnyMode, OfBoth, Runner, method, stream
 from crdtmesh.sdk.transport.calls import error_code, outcome_of
+from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.times import seconds
 from crdtmesh.sdk.transport.unary import Unary
@@ -196,7 +197,7 @@ async def persistent(unary: Unary, name: str, request: Any, timeout_s: float) ->
                 error.outcome = "unknown"
             may_have_arrived = error.outcome == "unknown"
             pause_s = backoff.next_s()
-            if not isinstance(error, _TRANSIENT) or loop.time() + pause_s >= until_s:
+            if not isinstance(error, _TRANSIENT) or is_final(error) or loop.time() + pause_s >= until_s:
                 raise
         if may_have_arrived and hasattr(request, "metadata"):
             # the retry must not claim that the id is new, because the first attempt may have created the job

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, NodeDraining, NotConnected, PeerLost
+from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.unary import Unary
@@ -60,8 +61,8 @@ async def history_pages(
             page: actors_pb2.HistoryResponse = await unary(
                 "Actors.History", request, timeout_s + request.wait_ms / 1000
             )
-        except _TRANSIENT:
-            if not follow or asyncio.get_running_loop().time() > answered_at + timeout_s + _WAIT_S:
+        except _TRANSIENT as error:
+            if not follow or is_final(error) or asyncio.get_running_loop().time() > answered_at + timeout_s + _WAIT_S:
                 raise
             await asyncio.sleep(backoff.next_s())
             continue

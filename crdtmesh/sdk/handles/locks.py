@@ -23,13 +23,12 @@ from typing import TYPE_CHECKING, Final
 
 from crdtmesh.sdk.errors import (
     CallError,
-    Forbidden,
     InvalidOperation,
     InvalidRequest,
     LockLost,
     LockTaken,
-    NotTrusted,
 )
+from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.times import seconds
 
 if TYPE_CHECKING:
@@ -174,9 +173,9 @@ class Lock:
             began_at, self._may_have_it = clock(), True
             try:
                 written = await self._write(None, self._me, operation_id=self._me)
-            except (Forbidden, InvalidOperation, InvalidRequest, NotTrusted):
-                raise
             except CallError as error:
+                if is_final(error) or isinstance(error, InvalidOperation | InvalidRequest):
+                    raise
                 if self._is_late(clock() - came_at):
                     await self._release()
                     raise
@@ -210,9 +209,12 @@ class Lock:
             await asyncio.sleep(pause_s if self._wait is None else max(0.0, min(pause_s, self._wait - waited_s)))
             if self._is_late(clock() - came_at):
                 return
-            with contextlib.suppress(CallError):
+            try:
                 if await self._state.get(self._system, KEY_PREFIX + self._name, "LWWRegister") is None:
                     return
+            except CallError as error:
+                if is_final(error):
+                    return  # the next attempt to acquire the lock reports it
 
     async def _write(self, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
         return await self._state.compare_and_set(

@@ -5,7 +5,8 @@ process. After SIGTERM or SIGINT, running jobs and turns may finish within the d
 immediately. Processes that handlers started end with the host.
 
 Exit codes: 0 after a signal or the parent's exit; 1 if a handler blocked the event loop for too long, or the parent
-exited during the import; 2 if the system can't be loaded, the node rejects the actors, or an argument is invalid.
+exited during the import; 2 if the system can't be loaded, the node rejects the actors or the credentials, or an
+argument is invalid.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from crdtmesh.common.operating_system import IS_WINDOWS
 from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.errors import DefinitionError, NotConnected, RegistrationRefused
+from crdtmesh.sdk.errors import DefinitionError, Forbidden, NotConnected, RegistrationRefused
 from crdtmesh.sdk.host.blocking import BlockingWatch
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
@@ -100,6 +101,7 @@ class Host:
         Raises:
             DefinitionError: an actor class can't be instantiated.
             RegistrationRefused: the node rejected the actors; retrying would not help.
+            Forbidden: the node rejected the host's credentials.
         """
         self.load()
         try:
@@ -257,7 +259,7 @@ def _serve(options: argparse.Namespace, on_stopped: Callable[[], None]) -> int:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             runner.run(_run(system, options, output, reports))
             on_stopped()
-    except (DefinitionError, RegistrationRefused) as error:
+    except (DefinitionError, Forbidden, RegistrationRefused) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
     return 0

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, NodeDraining, NotConnected, Outcome, error_for
+from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.columns import BATCH_ITEMS_MAX, NameBinder, fitting
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -238,13 +239,12 @@ class Calls:
                 if not call.future.done():
                     call.future.set_result((self._reply_urls[type_url], payload))
 
-    def expire(self, now: float, *, is_connected: bool, reason: str) -> tuple[float | None, float | None]:
+    def expire(self, now: float, absence: NotConnected | None) -> tuple[float | None, float | None]:
         """Fails the calls whose deadline has passed.
 
         Args:
             now: the loop's time, in seconds.
-            is_connected: whether there is a stream.
-            reason: why there is no stream, for the error message.
+            absence: the error for unsent calls if there is no stream; None if there is a stream.
 
         Returns:
             The time of the next check (None if no call remains), and the time at which the oldest call that expired
@@ -253,11 +253,7 @@ class Calls:
         silent_since: float | None = None
         for call in [call for call in self._unsent.values() if call.deadline <= now]:
             del self._unsent[call.id]
-            error = (
-                CallTimeout("the deadline passed before the call was sent", outcome="not_applied")
-                if is_connected
-                else NotConnected(reason, outcome="not_applied")
-            )
+            error = absence or CallTimeout("the deadline passed before the call was sent", outcome="not_applied")
             self._fail(call, error)
         for call in [call for call in self._sent.values() if call.deadline + GRACE_S <= now]:
             del self._sent[call.id]
@@ -284,10 +280,14 @@ class Calls:
     def close(self) -> None:
         """Fails all remaining calls."""
         self.stream_lost("the client was closed with the call in flight")
-        self.refuse(NotConnected("the client was closed before the call was sent", outcome="not_applied"))
+        self.refuse(ClientUnusable("the client was closed before the call was sent", outcome="not_applied"))
 
     def refuse(self, error: CallError) -> None:
-        """Fails all unsent calls with this error."""
+        """Fails all unsent calls with this error, including the calls that wait in `room`."""
+        waiters, self._waiters = self._waiters, deque()
+        for waiter in waiters:
+            if not waiter.done():
+                waiter.set_exception(error)
         unsent, self._unsent = self._unsent, {}
         for call in unsent.values():
             self._fail(call, error)

@@ -25,6 +25,7 @@ from crdtmesh.identity.names import SERVER_NAME
 from crdtmesh.identity.tokens import token_in
 from crdtmesh.sdk.errors import Forbidden, NotConnected, NotTrusted
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 from crdtmesh.wire.gen.crdtmesh.v1 import cluster_pb2, cluster_pb2_grpc
 
 SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # the largest message that a node accepts
@@ -223,13 +224,13 @@ def check_process() -> None:
             "gevent or eventlet has replaced threads with greenlets, and the client needs a real thread; "
             "run gunicorn with --worker-class gthread"
         )
-        raise NotConnected(message, outcome="not_applied")
+        raise ClientUnusable(message, outcome="not_applied")
     if is_forked_after_connect():
         message = (
             "this process was forked from one that had a connection, and gRPC does not work after a fork; "
             "use multiprocessing's start method 'spawn', or connect only after the fork"
         )
-        raise NotConnected(message, outcome="not_applied")
+        raise ClientUnusable(message, outcome="not_applied")
 
 
 async def open_channel(address: str, *, timeout_s: float) -> Any:

@@ -19,8 +19,9 @@ from typing import Any, Final
 import grpc.aio
 
 from crdtmesh.observability import logs, tracing
-from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, Forbidden, NodeDraining, NotConnected
+from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, Forbidden, NodeDraining, NotConnected
 from crdtmesh.sdk.transport.calls import Calls, PendingCall, is_refused_while_draining
+from crdtmesh.sdk.transport.connect_failures import ClientUnusable, ConnectFailures
 from crdtmesh.sdk.transport.connection import Backoff, check_process, close_channel, has_others, open_channel
 from crdtmesh.sdk.transport.multiplex import not_sent
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -39,6 +40,8 @@ _RETRY_PAUSE_S: Final = 0.02
 # A node must be silent for at least this long before the client drops its stream. A busy machine can stall a node for a
 # second or two, and one call with a short timeout must not make the other calls lose their replies.
 _SILENT_S_MIN: Final = 3.0
+# Pause after a rejection of the credentials, so that a busy program does not make a TLS handshake for each call.
+_REJECTED_PAUSE_S: Final = 0.1
 _REFUSED_WHILE_DRAINING: Final = frozenset({"Actors.Invoke", "State.Update", "State.Delete"})
 """Methods that a node stops accepting at the same moment of its shutdown.
 
@@ -67,7 +70,7 @@ class NodeStream:
         self.loop: asyncio.AbstractEventLoop | None = None
         self._thread = 0
         self._addresses = addresses
-        self._hint = hint
+        self._failures = ConnectFailures(addresses, hint)
         self._unary_calls: UnaryCalls | None = None  # belongs to `channel`
         self._calls = Calls(in_flight_max=in_flight_max)
         self._stream: Any = None
@@ -76,7 +79,7 @@ class NodeStream:
         self._direct: ShortCall | None = None
         self._is_flush_due = False
         self._reason = "not connected yet"
-        self._refusal: Forbidden | None = None
+        self._rejection: CallError | None = None  # the latest; see `_reject`
         self._task: asyncio.Task[None] | None = None
         self._has_work = asyncio.Event()
         self._is_connected = asyncio.Event()
@@ -186,18 +189,22 @@ class NodeStream:
         """Waits for a connection. Without a deadline, waits for as long as the client is open.
 
         Raises:
-            NotConnected: the deadline passed, or the client was closed.
+            NotConnected: the deadline passed, or the client was closed. `NotTrusted` if TLS failed at every address.
             Forbidden: a node rejected the client's credentials.
         """
         self._check_open()
         if self._is_connected.is_set():
             return
+        earlier = self._rejection
+        self._has_work.set()
         try:
             async with asyncio.timeout_at(deadline):
                 await self._is_connected.wait()
         except TimeoutError:
-            raise NotConnected(self._reason, outcome="not_applied") from None
+            raise self._absence() from None
         self._check_open()
+        if (rejection := self._rejection) is not None and rejection is not earlier:
+            raise type(rejection)(str(rejection), outcome="not_applied")
 
     async def unary(self, method: str, request: Any, *, deadline: float, metadata: Metadata = ()) -> Any:
         """Makes a unary call and returns its response.
@@ -280,7 +287,7 @@ class NodeStream:
         """
         check_process()
         if self._is_closed:
-            raise NotConnected("the client is not open any more; make another one", outcome="not_applied")
+            raise ClientUnusable("the client is not open any more; make another one", outcome="not_applied")
         if self._task is None:
             self.start()
         loop = self.loop
@@ -288,29 +295,27 @@ class NodeStream:
         # if our loop is running and this is its thread, it is the current loop
         if self._thread != get_ident() or not loop.is_running():
             message = "the client was opened in another event loop; open one in each, or use crdtmesh.sdk.sync"
-            raise NotConnected(message, outcome="not_applied")
-        if self._refusal is not None:
-            raise self._refusal
+            raise ClientUnusable(message, outcome="not_applied")
         return loop
 
-    async def _keep_connected(self) -> None:
-        """Maintains a stream to one of the addresses, and moves to the next address whenever it fails.
+    def _absence(self) -> NotConnected:
+        """Returns the error of a call whose deadline passed without a connection."""
+        return self._failures.error(self._reason)
 
-        Ends permanently if a node rejects the client's credentials.
-        """
+    async def _keep_connected(self) -> None:
+        """Maintains a stream to one of the addresses, and moves to the next address whenever it fails."""
         backoff = Backoff()
         for attempt in itertools.count():
             address = self._addresses[attempt % len(self._addresses)]
             try:
                 channel = await open_channel(address, timeout_s=_CONNECT_TIMEOUT_S)
-            except NotConnected as error:
-                self._reason = f"{error}{self._hint}"
-            except Forbidden as error:
-                self._refusal = error
-                self._is_connected.set()  # wakes waiting callers, so that they fail
-                self._calls.refuse(error)
-                return
+            except (NotConnected, Forbidden) as error:
+                self._failures.add(address, error)
+                if (rejection := self._failures.take_rejection()) is not None:
+                    await self._reject(rejection)
+                    continue
             else:
+                self._failures.connected()
                 heard_at = self._heard_at
                 try:
                     await self._serve(channel, address)
@@ -330,6 +335,19 @@ class NodeStream:
                     continue
             if (attempt + 1) % len(self._addresses) == 0:
                 await asyncio.sleep(backoff.next_s())
+
+    async def _reject(self, rejection: CallError) -> None:
+        """Fails the waiting calls, and returns when another call needs a connection.
+
+        A rejection is not permanent, because each attempt reads the credentials again, and they may have been renewed.
+        """
+        self._rejection, self._reason = rejection, str(rejection)
+        self._calls.refuse(rejection)
+        self._is_connected.set()  # wakes the callers of `connected`, so that they fail
+        self._is_connected.clear()
+        self._has_work.clear()
+        await asyncio.sleep(_REJECTED_PAUSE_S)
+        await self._has_work.wait()
 
     async def _serve(self, channel: Any, address: str) -> None:
         invoke = actors_pb2_grpc.ActorsStub(channel).InvokeStream
@@ -416,7 +434,7 @@ class NodeStream:
         self._timer = None
         loop = asyncio.get_running_loop()
         is_connected = self._is_connected.is_set()
-        again_at, silent_since = self._calls.expire(loop.time(), is_connected=is_connected, reason=self._reason)
+        again_at, silent_since = self._calls.expire(loop.time(), None if is_connected else self._absence())
         if again_at is not None:
             self._watch(again_at)
         self._has_work.set()

@@ -20,11 +20,11 @@ from crdtmesh.sdk.errors import (
     NodeDraining,
     NoHost,
     NotConnected,
-    NotTrusted,
     PeerLost,
     UnknownActor,
 )
 from crdtmesh.sdk.transport.cancellation import kept_cancellation
+from crdtmesh.sdk.transport.connect_failures import is_final
 from crdtmesh.sdk.transport.connection import Backoff
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.times import deadline_in
@@ -160,4 +160,4 @@ class Resumed:
 
 def _is_transient(error: CallError) -> bool:
     """Whether another attempt may succeed, at this node or at another one."""
-    return isinstance(error, ConnectionLost | NodeDraining | NotConnected) and not isinstance(error, NotTrusted)
+    return isinstance(error, ConnectionLost | NodeDraining | NotConnected) and not is_final(error)

@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from crdtmesh.sdk.errors import Forbidden
 from crdtmesh.sdk.host.host import main
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
+from tests.unit.crdtmesh.sdk.host_double import system
 
 if TYPE_CHECKING:
     from tests.unit.crdtmesh.sdk.conftest import Node
@@ -165,3 +167,16 @@ async def test_handler_that_blocks_for_too_long_is_shown_and_ends_the_process(no
     _, errors = await process.communicate()
     assert 1 == process.returncode
     assert b"in block" in errors
+
+
+def test_host_with_rejected_credentials_names_the_cause_without_a_traceback(tmp_path, monkeypatch, capsys) -> None:
+    async def rejected(address: str, *, timeout_s: float) -> None:
+        raise Forbidden("the token has expired", outcome="not_applied")
+
+    monkeypatch.setattr("crdtmesh.sdk.host.host.open_channel", rejected)
+    monkeypatch.setattr("crdtmesh.sdk.host.host._load", lambda *_: system())
+    monkeypatch.setattr("crdtmesh.sdk.host.host._stop_on_signals", lambda _: None)
+    monkeypatch.setenv("CRDTMESH_ENDPOINT", f"unix:{tmp_path}/none")
+
+    assert 2 == main(["shops:system"])
+    assert "error: the token has expired\n" == capsys.readouterr().err
