@@ -321,8 +321,11 @@ class Turns:
         out.actions.append(action)
         out.type_urls.append(type_url)
         out.payloads.append(payload)
-        if turn.is_one_way:  # the host runs the earlier turns first, so allow one timeout for each of them too
-            turn.deadline_ns = now_ns + self._one_way_ns * len(activation.in_flight)
+        if turn.is_one_way or (extra is not None and extra.is_kept):
+            # No caller waits, so the timeout starts now. The host runs the earlier turns first, so allow one timeout
+            # for each of them too.
+            timeout_ns = self._one_way_ns if turn.is_one_way else turn.call[5] * MS_NS
+            turn.deadline_ns = now_ns + timeout_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)
         out.timeouts_ms.append((turn.deadline_ns - now_ns) // MS_NS or 1)
         if extra is not None:

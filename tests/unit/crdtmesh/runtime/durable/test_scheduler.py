@@ -527,3 +527,21 @@ def test_node_that_restarted_without_a_host_hands_over_the_calls_of_a_locally_wr
     link(old, new)
     run(15_000, old, new)
     assert ["echo"] == answer_all(host)
+
+
+def test_time_behind_earlier_calls_does_not_count_toward_the_timeout_of_a_durable_call():
+    node = Node()
+    host = node.connect(definition(ECHO))
+    count = RuntimeOptions().window_max + 2
+    for number in range(count):
+        node.call(ECHO, "echo", b"%d" % number, extra=later(node, 1))
+    node.advance(1)
+    waiting, ran = [], []
+    while waiting := waiting + host.take():
+        turn = waiting.pop(0)
+        node.advance(RuntimeOptions().timeout_one_way_ms // 4)
+        ran.append(turn.payload)
+        host.answer([(turn.number, TYPE_URL, b"", ())], [])
+        node.advance(5_000)
+        assert [] == host.cancelled
+    assert count == len(ran) == len(set(ran))
