@@ -44,6 +44,10 @@ from crdtmesh.runtime.work_counts import WorkCount
 # The timeout of a request to a peer. A peer that does not respond in time is left out when calls are listed.
 PEER_TIMEOUT_MS: Final = 2_000
 
+# The limit on a cron schedule's argument and metadata. An occurrence's call is stored in one value together with the
+# progress of other schedules, so a larger schedule could be stored but might never run.
+SCHEDULE_BYTES_MAX: Final = values.VALUE_SIZE_BYTES_MAX - (16 << 10)
+
 # The payload prefixes that select what a `CALLS` command asks another node to do. An older node does not know them: it
 # reads the payload as the id of a projection's failing event to retry, finds none, and returns its usual list of calls.
 _WITHHOLD: Final = "withhold\x1f"
@@ -144,7 +148,11 @@ class CallCommands:
             return
         dead_letters = self._scheduler.dead_letters
         if (found := next(map(dead_letters.find, dead_letters.index.keys(name)), None)) is not None:
-            self._change(turn, partial(dead_letters.retry, found))
+            if found.lacks_argument:
+                message = f"the argument of {name!r} was too large to store with its dead letter; submit it again"
+                self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
+            else:
+                self._change(turn, partial(dead_letters.retry, found))
             return
         awaited = {"", *self._routes.reachable}
 
@@ -305,6 +313,11 @@ class CallCommands:
             return
         if not self._scheduler.crons.can_store(cron.times):
             message = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"
+            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
+            return
+        size_bytes = len(cron.payload) + sum([len(f"{name}{text}".encode()) for name, text in cron.metadata.items()])
+        if size_bytes > SCHEDULE_BYTES_MAX:
+            message = f"a schedule's argument and metadata may have {SCHEDULE_BYTES_MAX} bytes, got {size_bytes}"
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
         before = self._scheduler.crons.find(cron.key)

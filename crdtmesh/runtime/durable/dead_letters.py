@@ -28,6 +28,9 @@ SIZE_BYTES_MAX: Final = 64 << 20
 
 _REASON_CHARS_MAX: Final = 1_024
 
+# Appended to the reason of a dead letter that is stored without its argument.
+_TOO_LARGE: Final = " (its arguments were too large to store)"
+
 _CLEAR: Final = (Operation("clear"),)
 
 
@@ -44,6 +47,11 @@ class DeadLetter(NamedTuple):
     call: ScheduledCall
     at_ms: int
     reason: str
+
+    @property
+    def lacks_argument(self) -> bool:
+        """Whether the task's argument was too large for a dead letter, so that the task cannot be retried."""
+        return not self.call.payload and self.reason.endswith(_TOO_LARGE)
 
 
 class DeadLetters:
@@ -110,9 +118,7 @@ class DeadLetters:
             self._write(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
         except (CrdtError, LimitExceeded):
             shortened = call._replace(type_url="", payload=b"")
-            self._write(
-                shortened, f"{reason[:_REASON_CHARS_MAX]} (its arguments were too large to store)", others, wall_ms
-            )
+            self._write(shortened, reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, wall_ms)
 
     def _write(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
         noted = [Operation("set", ([call.value, wall_ms, reason],))]

@@ -152,3 +152,23 @@ def test_schedules_are_refused_for_unknown_actors_and_while_an_older_node_is_pre
     node.connect(reporting(""))
     node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
     assert "crdtmesh status" in node.failure(asked(node, "schedule", cron)).message
+
+
+def test_dead_letter_that_lost_its_argument_is_not_retried():
+    node = Node()
+    host = node.connect()
+    payload = bytes(values.VALUE_SIZE_BYTES_MAX - 500)
+    node.call(ECHO, "echo", payload, extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1))
+    after(node, 1)
+    host.answer([], [(turn.number, "x" * 1_000, ErrorCode.HANDLER_ERROR) for turn in host.take()])
+    (dead,) = listed(node)
+    assert "too large" in node.failure(asked(node, "retry", dead.id)).message
+    assert [dead] == listed(node)
+
+
+@pytest.mark.parametrize("excess", [-300, 1])
+def test_schedule_whose_calls_could_not_be_stored_is_refused(excess):
+    node = agreeing()
+    node.connect(reporting(""))
+    cron = CronSchedule(REPORT, "echo", parse_cron("@daily"), payload=bytes(values.VALUE_SIZE_BYTES_MAX + excess))
+    assert ErrorCode.INVALID_REQUEST == node.failure(asked(node, "schedule", cron)).code
