@@ -4,13 +4,17 @@ import contextlib
 import dataclasses
 import signal
 import sys
+import threading
 
 import pytest
 
 from crdtmesh.persistence import threaded
 from crdtmesh.persistence.base import LogRecord, StateRecord
-from crdtmesh.persistence.errors import StoreTooNew, StoreUnreachable, StoreUnusable
+from crdtmesh.persistence.copies import Copy
+from crdtmesh.persistence.errors import StorageError, StoreTooNew, StoreUnreachable, StoreUnusable
 from crdtmesh.persistence.sql import store as sql_store
+from crdtmesh.persistence.sql import tables
+from crdtmesh.persistence.sql.copies import database_source, write_database_copy
 from crdtmesh.persistence.sql.drivers import connect
 from tests.stores.stand import NEW_KEY, QUICK, wait_until
 
@@ -69,6 +73,80 @@ def test_close_gives_up_on_a_frozen_database(database, monkeypatch):
         assert "does not answer" in str(opened.store.failure)
     finally:
         database.server.signal(signal.SIGCONT)
+
+
+def shorten_reply_timeout(database, monkeypatch):
+    monkeypatch.setattr(f"crdtmesh.persistence.sql.{database.url.kind}.REPLY_TIMEOUT_S", 1)
+
+
+@contextlib.contextmanager
+def frozen(server):
+    """Stops the server's processes. The kernel still answers TCP. They resume after 10 s, so that no test hangs."""
+    watchdog = threading.Timer(10, server.signal, [signal.SIGCONT])
+    server.signal(signal.SIGSTOP)
+    watchdog.start()
+    try:
+        yield
+    finally:
+        watchdog.cancel()
+        server.signal(signal.SIGCONT)
+
+
+@pytest.mark.parametrize("size_bytes", [1, 12 << 20], ids=["awaiting the reply", "sending"])
+def test_call_to_a_frozen_database_times_out_with_the_outcome_unknown(database, monkeypatch, size_bytes):
+    shorten_reply_timeout(database, monkeypatch)
+    with contextlib.closing(connect(database.url, database.url.password)) as connection, frozen(database.server):
+        with pytest.raises(StoreUnreachable, match=r"timed out|did not answer") as timed_out:
+            connection.query("SELECT length(%s)", ("x" * size_bytes,))
+        with pytest.raises(StoreUnreachable):  # the late reply must not be taken for that of the next call
+            connection.execute("ROLLBACK")
+        assert "unknown" == timed_out.value.outcome
+
+
+def test_commit_that_timed_out_is_stored_once(database, monkeypatch):
+    opened = database.open()
+    shorten_reply_timeout(database, monkeypatch)
+    disconnect(database)  # so that the store connects with the short timeout
+    assert None is opened.write(LogRecord(b"before"))
+    with frozen(database.server):
+        opened.send(LogRecord(b"once"))
+        wait_until(lambda: opened.store.outage, timeout_s=8)
+        assert (None, True) == (opened.store.failure, opened.completions.empty())
+    assert None is opened.completions.get(timeout=30)
+    opened.store.close()
+    monkeypatch.undo()
+    assert [LogRecord(b"before"), LogRecord(b"once")] == database.open().records
+
+
+def test_restore_whose_commit_gets_no_reply_has_the_outcome_unknown(database, monkeypatch):
+    def lossy(url, password):
+        connection = connect(url, password)
+        execute = connection.execute
+
+        def losing(sql, parameters=()):
+            result = execute(sql, parameters)
+            if sql == "COMMIT":
+                raise StoreUnreachable("the server did not answer")
+            return result
+
+        connection.execute = losing
+        return connection
+
+    database.filled(LogRecord(b"1"))
+    monkeypatch.setattr(sql_store, "connect", lossy)
+    with database_source(database.options()) as (source, _), pytest.raises(StorageError, match="may have") as lost:
+        write_database_copy(Copy(source, rewritten={}, node="b"), database.options(node="b"), replaces=False)
+    assert "unknown" == lost.value.outcome
+
+
+def test_replacing_a_store_deletes_its_rows_in_batches(database, monkeypatch):
+    monkeypatch.setattr(tables, "_CLEARED_ROWS", 2)
+    records = [StateRecord(b"%d" % number, bytes(70_000 * (number == 1) + 1)) for number in range(5)]
+    database.filled(*records)
+    with database_source(database.options()) as (source, _):
+        write_database_copy(Copy(source, rewritten={}), database.options(), replaces=True)
+    assert [(1, 6)] == database.sql("SELECT count(DISTINCT store), count(*) FROM {state}")
+    assert records == database.open().records
 
 
 def test_writes_that_wait_for_a_database_are_bounded(database, monkeypatch):

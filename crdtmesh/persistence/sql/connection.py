@@ -18,7 +18,10 @@ IDLE_TIMEOUT_S: Final = 10
 """The server ends a writer's transaction that is idle this long, so that a frozen process keeps no row locked."""
 
 REPLY_TIMEOUT_S: Final = 60
-"""A call to MariaDB fails if the server is silent for this long. Calls to PostgreSQL have only TCP's timeouts."""
+"""A call raises `StoreUnreachable` and closes its connection if the server is silent for this long.
+
+TCP's own timeouts are not enough, because the kernel of a frozen server, or a proxy, still answers them.
+"""
 
 
 class Connection(Protocol):

@@ -1,17 +1,18 @@
 """The PostgreSQL dialect, on psycopg 3."""
 
 # The driver is optional, so types are also checked where it is not installed.
-# mypy: disable-error-code="import-not-found, import-untyped, no-any-return"
+# mypy: disable-error-code="import-not-found, import-untyped, no-any-return, misc"
 
 import ssl
-from collections.abc import Sequence
+import time
+from collections.abc import Generator, Sequence
 from typing import Any, Final
 
 import psycopg
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreUnreachable
-from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, Part, Statement
+from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, REPLY_TIMEOUT_S, Part, Statement
 
 # Prefixes of SQLSTATE: connection exception, rollback (deadlock), operator intervention (shutdown, timeout), too many
 # connections, lock not available, read-only server (during a failover), idle transaction ended.
@@ -25,6 +26,44 @@ _KEEPALIVE: Final = {"keepalives_idle": 5, "keepalives_interval": 2, "keepalives
 _PLANNER: Final = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off; SET jit = off"
 
 _SCHEMA_LOCK: Final = int.from_bytes(b"crdtmesh", "big")
+
+# The server does not notice that a client has left while its statement waits for a lock. Without this limit, which is
+# below the reply timeout and is MariaDB's default, each retry would leave one more waiting process behind.
+_LOCK_TIMEOUT_S: Final = 50
+
+
+class _TimedConnection(psycopg.Connection[Any]):
+    """A psycopg connection with a reply timeout, which libpq lacks.
+
+    `statement_timeout` is no substitute: a frozen server does not enforce it.
+    """
+
+    def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
+        """Runs one operation of psycopg. Raises `psycopg.OperationalError` and closes the connection on a timeout."""
+        try:
+            return super().wait(_until_silent(gen), *args, **kwargs)
+        except TimeoutError:
+            self.close()
+            raise psycopg.OperationalError(f"the server did not answer for {REPLY_TIMEOUT_S} s") from None
+
+
+def _until_silent(operation: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+    """Forwards the steps of an operation. Raises `TimeoutError` if its socket is not ready for `REPLY_TIMEOUT_S`.
+
+    psycopg resumes an operation with the socket's ready events, or with 0 after each idle tenth of a second.
+    """
+    try:
+        awaited = next(operation)
+        ready_s = time.monotonic()
+        while True:
+            ready = yield awaited
+            if ready:
+                ready_s = time.monotonic()
+            elif time.monotonic() - ready_s > REPLY_TIMEOUT_S:
+                raise TimeoutError
+            awaited = operation.send(ready)
+    except StopIteration as finished:
+        return finished.value
 
 
 class PostgresqlConnection:
@@ -47,7 +86,7 @@ class PostgresqlConnection:
             # The OpenSSL in psycopg's wheels does not know where this system keeps its authorities.
             settings["sslrootcert"] = ssl.get_default_verify_paths().cafile or "system"
         try:
-            self._connection = psycopg.connect(autocommit=True, **settings)
+            self._connection = _TimedConnection.connect(autocommit=True, **settings)
         except psycopg.Error as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
@@ -99,6 +138,7 @@ class PostgresqlConnection:
     def prepare_writer(self) -> None:
         """See `Connection.prepare_writer`. Stronger levels of `synchronous_commit` stay as they are."""
         self.execute(f"SET idle_in_transaction_session_timeout = '{IDLE_TIMEOUT_S}s'")
+        self.execute(f"SET lock_timeout = '{_LOCK_TIMEOUT_S}s'")
         self.execute("SET default_transaction_isolation = 'read committed'")
         if self.query("SELECT current_setting('synchronous_commit')") == [("off",)]:
             self.execute("SET synchronous_commit = on")

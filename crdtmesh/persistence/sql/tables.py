@@ -19,6 +19,9 @@ PART_BYTES: Final = 64 * 1024
 STATEMENT_BYTES: Final = 1 << 20
 STATEMENT_ROWS: Final = 1_024
 
+# Rows that one statement deletes when a store is cleared, so that no statement comes near the reply timeout.
+_CLEARED_ROWS: Final = 10_000
+
 _STORES: Final = """crdtmesh_stores (
     id BIGINT PRIMARY KEY, cluster {name} NOT NULL, node {name} NOT NULL,
     format_version INTEGER NOT NULL, disk_id {name} NOT NULL, encryption TEXT NOT NULL,
@@ -143,4 +146,10 @@ class StoreRows:
     def clear(self) -> None:
         """Deletes all rows."""
         for table in TABLES:
+            rows = f"FROM crdtmesh_{table} WHERE store = %s AND id > %s"
+            batch_end = f"SELECT id {rows} ORDER BY id LIMIT 1 OFFSET {_CLEARED_ROWS - 1}"
+            after = before_first(table)
+            while found := self._connection.query(batch_end, (self._store, after)):
+                self._connection.execute(f"DELETE {rows} AND id <= %s", (self._store, after, found[0][0]))
+                after = found[0][0]
             self._connection.execute(f"DELETE FROM crdtmesh_{table} WHERE store = %s", (self._store,))
