@@ -97,9 +97,11 @@ def difference_is_least(world: World, a: Delta[Any], b: Delta[Any], other: Delta
     least = deltas.difference(world.data_type, a, b)
     assert both == deltas.join(world.data_type, least, b)
     assert (least == world.bottom()) == is_below(world, a, b)
-    enough = deltas.join(world.data_type, least, other)
-    if deltas.join(world.data_type, enough, b) == both:
-        assert is_below(world, least, enough)
+    assert is_below(world, least, a)
+    # A state is the join of its parts, so the difference is minimal if b lacks each of them.
+    assert not any(is_below(world, part, b) for part in deltas.decompose(world.data_type, least))
+    if is_below(world, a, deltas.join(world.data_type, other, b)):
+        assert is_below(world, least, other)
 
 
 def bytes_are_canonical(world: World, state: Delta[Any], order: list[bytes]) -> None:

@@ -11,9 +11,10 @@ import pytest
 from hypothesis import strategies as st
 
 from crdtmesh.crdts import OR_SET, PN_COUNTER, CausalContext, Delta, Operation
+from crdtmesh.crdts.core import deltas
 from crdtmesh.crdts.core.base import DataType, Mutation
 from crdtmesh.crdts.counters.counter_pn import CounterStore, PNCounter
-from crdtmesh.testing import History, Product, check_convergence, check_laws, operation
+from crdtmesh.testing import History, Product, World, check_convergence, check_laws, laws, operation
 
 SHOP = Product("Shop", stock=PN_COUNTER, names=OR_SET)
 OPERATIONS = st.one_of(
@@ -61,6 +62,19 @@ class ArrivalOrderCounter(PNCounter):
 def test_type_that_breaks_a_law_is_caught(wrong: DataType[Any]) -> None:
     with pytest.raises(AssertionError):
         check_laws(wrong, COUNTS, examples=2_000, shrink=False)
+
+
+@pytest.mark.parametrize("surplus", ["shared", "foreign"])
+def test_difference_that_is_larger_than_necessary_is_caught(monkeypatch: pytest.MonkeyPatch, surplus: str) -> None:
+    world = World(OR_SET)
+    shared, new, foreign = (world.replicas[0].apply(Operation("add", (name,)), now_ms=1) for name in "xyz")
+    a, b = world.join([shared, new]), world.join([shared, foreign])
+    laws.difference_is_least(world, a, b, world.bottom())
+
+    oversized = world.join([new, shared if surplus == "shared" else foreign])
+    monkeypatch.setattr(deltas, "difference", lambda *_: oversized)
+    with pytest.raises(AssertionError):
+        laws.difference_is_least(world, a, b, world.bottom())
 
 
 def test_type_that_does_not_converge_is_caught() -> None:
