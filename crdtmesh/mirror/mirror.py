@@ -70,6 +70,7 @@ class Mirror:
     Args:
         tables: the empty tables to fill.
         decoded: decodes a protobuf state whose type this process doesn't know; returns None if the node doesn't either.
+            It raises `CallError` if the node is unavailable.
 
     Attributes:
         whole: set once the initial snapshot of all entries is in the tables.
@@ -99,6 +100,8 @@ class Mirror:
         self._actors: set[str] = set()
         self._looked_s = -math.inf
         self._patience: float | None = None
+        self._has_connected = False
+        self._outages = 0
         self._tasks: set[asyncio.Task[object]] = set()
         self._declared: set[str] = set()
         self.waiting: Callable[[], None] = lambda: None
@@ -116,6 +119,7 @@ class Mirror:
             except AWAY:
                 if self._patience is None:
                     raise
+            self._outages += 1
             await asyncio.sleep(PAUSE_S)
 
     async def fill(self) -> None:
@@ -199,30 +203,48 @@ class Mirror:
         self._start(self._split(part) if is_all else self._watch(part))
 
     async def _watch(self, part: _Part) -> None:
+        """Watches a part, and splits it if it is too large. A mirror that follows reopens the watch after an outage."""
+        while True:
+            try:
+                await self._read_watch(part)
+            except AWAY:
+                # The client's patience applies only to a watch that has connected once, and the watch of a new part
+                # has not. If no node has ever answered, the address may be wrong, so that error is reported.
+                if self._patience is None or not self._has_connected:
+                    raise
+                await asyncio.sleep(PAUSE_S)
+            except LimitReached:
+                self._has_connected, outages = True, self._outages
+                if not part[1] and await self._is_large(part[0]):
+                    return await self._split(part)
+                if outages == self._outages:  # otherwise entries may have been deleted since the watch was refused
+                    raise
+
+    async def _is_large(self, prefix: str) -> bool:
+        entries, _ = await self._retrying(lambda: self._client.state.page(self._system, prefix, size=_SPLIT_MIN))
+        return len(entries) >= _SPLIT_MIN
+
+    async def _read_watch(self, part: _Part) -> None:
         text, is_key = part
         key, prefix = (text, "") if is_key else (None, text)
-        try:
-            events = self._client.watch(self._system, key, prefix=prefix, patience=self._patience, latest=True)
-            async with contextlib.aclosing(events):
-                before: dict[Entry, bool] = {}
-                async for event in events:
-                    if event.kind == "snapshot":
-                        before, self._shown[part] = self._shown[part], {}
-                    elif event.kind == "complete":
-                        await self._lock()
-                        for entry in before.keys() - self._shown[part].keys():
-                            self._remove(entry, before[entry])
-                        before = {}
-                        self._came(part)
-                    else:
-                        await self._take(event, self._shown[part], before)
-        except LimitReached:
-            if is_key:
-                raise
-            entries, _ = await self._retrying(lambda: self._client.state.page(self._system, text, size=_SPLIT_MIN))
-            if len(entries) < _SPLIT_MIN:
-                raise
-            await self._split(part)
+        shown = self._shown[part]
+        # Entries in the tables that the current snapshot has not reported yet. They stay in `shown` until the snapshot
+        # is complete, because an outage or a split may interrupt it.
+        unconfirmed: set[Entry] = set()
+        events = self._client.watch(self._system, key, prefix=prefix, patience=self._patience, latest=True)
+        async with contextlib.aclosing(events):
+            async for event in events:
+                if event.kind == "snapshot":
+                    self._has_connected, unconfirmed = True, set(shown)
+                elif event.kind == "complete":
+                    await self._lock()
+                    while unconfirmed:
+                        entry = unconfirmed.pop()
+                        self._remove(entry, shown.pop(entry))
+                    self._came(part)
+                else:
+                    unconfirmed.discard((event.key, event.type_name))
+                    await self._take(event, shown)
 
     def _came(self, part: _Part) -> None:
         self._awaited.discard(part)
@@ -273,14 +295,14 @@ class Mirror:
 
     # --- entries
 
-    async def _take(self, event: WatchEvent, shown: dict[Entry, bool], before: dict[Entry, bool]) -> None:
+    async def _take(self, event: WatchEvent, shown: dict[Entry, bool]) -> None:
         entry = event.key, event.type_name
         if event.kind in ("deleted", "absent"):
             if entry in shown:
                 await self._lock()
                 self._remove(entry, shown.pop(entry))
             return
-        is_actor = shown.get(entry, before.get(entry))
+        is_actor = shown.get(entry)
         if is_actor is None:
             is_actor = await self._is_actor(event.key)
             self.entries += 1
@@ -329,13 +351,16 @@ class Mirror:
             return ["value"] if is_single else []
         if actor.state_fields or "." not in actor.state_type:
             return list(actor.state_fields)
-        message = await self._decoded(f"type.googleapis.com/{actor.state_type.lstrip('.')}", b"")
+        message = await self._decode(f"type.googleapis.com/{actor.state_type.lstrip('.')}", b"")
         return [] if message is None else [field.name for field in message.DESCRIPTOR.fields]
+
+    async def _decode(self, type_url: str, data: bytes) -> Any | None:
+        return await self._retrying(lambda: self._decoded(type_url, data))
 
     async def _readable(self, value: Any) -> Any:
         """Decodes an opaque protobuf state with the node's types. Other values are returned unchanged."""
         match value:
             case [str(type_url), bytes(data), Mapping()] if "/" in type_url:
-                found = await self._decoded(type_url, data)
+                found = await self._decode(type_url, data)
                 return value if found is None else found
         return value

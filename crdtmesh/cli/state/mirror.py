@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_prefix
-from crdtmesh.cli.support.node_types import types_for
+from crdtmesh.cli.support.node_types import request_types
 from crdtmesh.cli.support.tables import echo
 
 if TYPE_CHECKING:
@@ -82,18 +82,25 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
     Raises:
         NoMirror, sqlite3.Error: as for `Tables`.
     """
+    from crdtmesh.mirror.journals import AWAY
     from crdtmesh.mirror.mirror import Mirror
     from crdtmesh.mirror.tables import Tables
+    from crdtmesh.sdk.errors import CallError
 
     classes: dict[str, Any] = {}
 
     async def decoded(type_url: str, data: bytes) -> Any | None:
-        """Decodes a protobuf message whose type the node knows. Returns None if that fails."""
+        """Decodes a protobuf message whose type the node knows. Returns None if that fails, but raises in an outage."""
         from google.protobuf.message import DecodeError
         from google.protobuf.message_factory import GetMessageClass
 
         if type_url not in classes:
-            pool = await types_for(client, type_url)
+            try:
+                pool = await request_types(client, type_url)
+            except AWAY:
+                raise  # so that the type is not remembered as unknown
+            except CallError:
+                pool = None
             classes[type_url] = pool and GetMessageClass(pool.FindMessageTypeByName(type_url.rpartition("/")[2]))
         try:
             return classes[type_url] and classes[type_url].FromString(data)

@@ -15,21 +15,36 @@ async def types_for(client: Client, type_url: str) -> DescriptorPool | None:
 
     Returns None if the node doesn't know the type, or the request fails.
     """
-    import grpc
+    from crdtmesh.sdk.errors import CallError
+
+    try:
+        return await request_types(client, type_url)
+    except CallError:
+        return None
+
+
+async def request_types(client: Client, type_url: str) -> DescriptorPool | None:
+    """Like `types_for`, but raises `CallError` if the request fails."""
+    import grpc.aio
     from google.protobuf.descriptor_pb2 import FileDescriptorProto
     from google.protobuf.descriptor_pool import DescriptorPool
     from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
     from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
-    from crdtmesh.sdk.errors import CallError
+    from crdtmesh.sdk.errors import NotConnected
     from crdtmesh.sdk.transport.connection import open_channel
+    from crdtmesh.sdk.transport.unary import call_error
 
     request = ServerReflectionRequest(file_containing_symbol=type_url.rpartition("/")[2])
+    if not client.address:
+        raise NotConnected("the client is not connected to a node", outcome="not_applied")
     try:
-        channel = await open_channel(client.address or "", timeout_s=client.timeout)
-        async with channel:
-            response = await anext(aiter(ServerReflectionStub(channel).ServerReflectionInfo(iter([request]))), None)
-    except (CallError, ValueError, grpc.RpcError):
+        async with await open_channel(client.address, timeout_s=client.timeout) as channel:
+            call = ServerReflectionStub(channel).ServerReflectionInfo(iter([request]), timeout=client.timeout)
+            response = await anext(aiter(call), None)
+    except grpc.aio.AioRpcError as error:
+        raise call_error(error) from None
+    except ValueError:  # the client's address is not a gRPC target
         return None
     if response is None or not response.HasField("file_descriptor_response"):
         return None

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.mirror import mirror
 from crdtmesh.mirror.tables import Tables
 from crdtmesh.sdk.errors import LimitReached, NotConnected
@@ -35,6 +36,8 @@ class Node:
         return [SimpleNamespace(key=key) for key in self.keys if key.startswith(prefix) and key >= start][:size], ""
 
     async def watch(self, _system, _key, *, prefix, **_):
+        if prefix:
+            self._fail_once("watch")  # the client's patience applies only after a watch has connected once
         yield SimpleNamespace(kind="snapshot")
         for key in [key for key in self.keys if key.startswith(prefix)] if prefix else self.first:
             yield SimpleNamespace(kind="changed", key=key, type_name="GCounter", value=1)
@@ -45,10 +48,10 @@ class Node:
         await asyncio.Event().wait()
 
 
-async def follow_until_equal(node):
+async def follow_until_equal(node, decoded=None):
     """Follows a node until the table has exactly the node's keys, and returns the mirror's count of entries."""
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
-        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
+        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=decoded)
         following = asyncio.create_task(made.follow(lambda: None))
         try:
             async with asyncio.timeout(5):
@@ -65,9 +68,10 @@ async def follow_until_equal(node):
 @pytest.fixture(autouse=True)
 def _small_limit(monkeypatch):
     monkeypatch.setattr(mirror, "_SPLIT_MIN", 2)
+    monkeypatch.setattr(mirror, "PAUSE_S", 0.01)
 
 
-@pytest.mark.parametrize("failing", ["size", "parts", "actors"])
+@pytest.mark.parametrize("failing", ["size", "parts", "actors", "watch"])
 async def test_following_mirror_retries_a_request_during_an_outage(failing):
     node = Node([], ["a1", "b1"], failing=[failing])
 
@@ -84,3 +88,56 @@ async def test_single_fill_reports_an_outage():
 
 async def test_rows_of_a_prefix_that_was_deleted_just_before_a_split_are_removed():
     assert 2 == await follow_until_equal(Node(["a1", "c1", "c2"], ["a1", "b1"]))
+
+
+class ScriptedNode(Node):
+    """A client whose watches of all keys follow scripts. A step is a kind of event, a key, or an error to raise."""
+
+    def __init__(self, scripts, keys, *, failing=(), value=1):
+        super().__init__([], keys, failing=failing)
+        self.scripts, self.value = scripts, value
+
+    async def watch(self, system, key, *, prefix, **options):
+        if prefix:
+            async for event in super().watch(system, key, prefix=prefix, **options):
+                yield event
+        for step in self.scripts.pop(0):
+            if isinstance(step, Exception):
+                raise step
+            kind = step if step in ("snapshot", "complete") else "present"
+            yield SimpleNamespace(kind=kind, key=step, type_name="GCounter", value=self.value)
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("ending", [["snapshot", "a1", "b1", "complete"], [LimitReached("too many entries")]])
+async def test_deleted_row_is_removed_although_an_outage_interrupted_a_snapshot(ending):
+    script = ["snapshot", "a1", "c1", "complete", "snapshot", "a1", *ending]
+
+    assert 2 == await follow_until_equal(ScriptedNode([script], ["a1", "b1"]))
+
+
+async def test_prefix_that_shrank_during_an_outage_is_watched_again():
+    scripts = [[LimitReached("too many entries")], ["snapshot", "a1", "complete"]]
+
+    assert 1 == await follow_until_equal(ScriptedNode(scripts, ["a1"], failing=["size"]))
+
+
+@pytest.mark.parametrize("error", [NotConnected("no node answered"), LimitReached("too many watches")])
+async def test_following_mirror_reports_an_error_of_its_first_watch(error):
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database, pytest.raises(type(error)):
+        await mirror.Mirror(ScriptedNode([[error]], ["a1"]), "shop", "", Tables(database), decoded=None).follow(print)
+
+
+async def test_type_of_a_state_is_requested_again_after_an_outage():
+    node = ScriptedNode([["snapshot", "a1", "complete"]], ["a1"], failing=["type"], value=("types/shop.Cart", b"", {}))
+
+    async def decoded(*_):
+        node._fail_once("type")
+
+    assert 1 == await follow_until_equal(node, decoded)
+
+
+async def test_type_is_not_remembered_as_unknown_because_of_an_outage(tmp_path):
+    client = SimpleNamespace(address=f"unix:{tmp_path}/none", timeout=0.05)
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database, pytest.raises(NotConnected):
+        await mirror_of(client, "shop/", database, ())._decoded("types/shop.Cart", b"")
