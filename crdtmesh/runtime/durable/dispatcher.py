@@ -467,7 +467,8 @@ class Dispatcher:
         if not is_charged:
             return Retry(defaults.policy.backoff_ms * MS_NS, attempts)
         actor = run.queue.actor
-        offer = (None if self._hosts.has_host(actor) else self._offers.offer(actor)) or self._hosts.definition(actor)
+        remote = self._offers.offer(actor) or self._offers.offer_with_retries(actor)
+        offer = (None if self._hosts.has_host(actor) else remote) or self._hosts.definition(actor)
         declared = None if offer is None else dict(offer.retries).get(task.action)
         age_ms = self._kernel.agreed_ms - task.at_ms
         return decide(defaults, declared, failure, attempts=attempts, age_ms=age_ms, name=task.key.key)

@@ -29,6 +29,7 @@ class RemoteOffers:
     def __init__(self) -> None:
         self._nodes: dict[ActorAddress, tuple[str, ...]] = {}
         self._offers: dict[ActorAddress, ActorOffer] = {}
+        self._last_with_retries: dict[ActorAddress, ActorOffer] = {}
         self._by_actor: dict[ActorAddress, dict[str, ActorOffer]] = {}
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
@@ -49,6 +50,11 @@ class RemoteOffers:
                 for action, host in offer.consumers:
                     self._consumers.setdefault((offer.address, action), []).append((node, host))
         self._nodes = {address: tuple(names) for address, names in nodes.items()}
+        for address, offer in self._offers.items():
+            if offer.retries:
+                self._last_with_retries[address] = offer
+            else:
+                self._last_with_retries.pop(address, None)
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Returns the sorted names of the other live nodes that host an actor or, for an instance, its template."""
@@ -79,6 +85,13 @@ class RemoteOffers:
     def offer(self, address: ActorAddress) -> ActorOffer | None:
         """Returns an actor's description from the first other node, by name, that hosts it; None if no other does."""
         return self._offers.get(declared_as(address))
+
+    def offer_with_retries(self, address: ActorAddress) -> ActorOffer | None:
+        """Returns an actor's latest offer, even if its hosts have left; None unless that offer has retry policies.
+
+        A host's failure may arrive after the news that the host has left, and its policy must still apply.
+        """
+        return self._last_with_retries.get(declared_as(address))
 
     def channels(self) -> Iterator[tuple[ActorAddress, tuple[Channel, ...]]]:
         """Yields each named actor that subscribes to topics, with these topics."""

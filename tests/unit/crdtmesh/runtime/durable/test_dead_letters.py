@@ -3,6 +3,7 @@
 import pytest
 
 from crdtmesh.common.call_metadata import FAILURE_METADATA
+from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable import dead_letters
@@ -11,7 +12,7 @@ from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping, listening, publish
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, TYPE_URL, Host, Node
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, SYSTEM, TYPE_URL, Host, Node, definition, deliver, link, run
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
 
@@ -46,6 +47,21 @@ def test_failed_call_of_a_client_becomes_a_dead_letter_too() -> None:
     host.run_all()
     (found,) = node.runtime.dead_letters
     assert b"later" == found.call.payload
+
+
+def test_retry_policy_applies_if_the_remote_host_leaves_before_its_failure_arrives() -> None:
+    a, b = Node("a"), Node("b")
+    policies = (("fail", RetryPolicy(3, 1_000, 1_000)),)
+    host = b.connect(definition(ECHO, retries=policies))
+    a.enlist(*"abcde")  # without a majority, `a` dispatches its own calls, although the host is at `b`
+    link(a, b)
+    a.call(ECHO, "fail", extra=CallExtra({}, None, scheduled_ms=a.wall_ms + 100))
+    run(12_000, a, b)
+    assert 1 == len(host.take())
+    host.run()
+    a.runtime.remote_offers_changed({"b": []})
+    deliver(a, b)
+    assert [] == list(a.runtime.dead_letters)
 
 
 def test_retried_dead_letter_runs_again() -> None:
