@@ -283,7 +283,8 @@ class JobWork(Workload):
                 if job is not None and job.is_final:
                     self._ended.add(order.number)
                 elif job is not None and job.node == node.name and _needs_only_a_slot(job):
-                    yield order.number
+                    if node.engine.replica.peek(job.call_key) is not None or self._is_on_a_disk(order):
+                        yield order.number  # otherwise its argument was lost before it had replicated
                     break
 
     def _has_free_slot(self, node: SimulatedNode, nodes: list[SimulatedNode]) -> bool:
@@ -321,12 +322,16 @@ class JobWork(Workload):
         """Returns acknowledged jobs that have no outcome yet."""
         return [text for order in self._orders for text in self._unfinished(order)][:3]
 
-    def _unfinished(self, order: Order) -> Iterator[str]:
+    def _is_on_a_disk(self, order: Order) -> bool:
+        """Whether a running node has acknowledged the job and has not lost its disk since."""
         now_ns = self._scheduler.now_ns
-        if not any(
+        return any(
             name in self._mesh.nodes and not self._history.wipes_between(name, order.submitted_at[name], now_ns)
             for name in order.accepted_at
-        ):
+        )
+
+    def _unfinished(self, order: Order) -> Iterator[str]:
+        if not self._is_on_a_disk(order):
             return
         for node in self._ready_nodes():
             job = node.engine.runtime.jobs.find(order.id)
