@@ -37,6 +37,7 @@ from crdtmesh.runtime.messages import (
     NOOP_URL,
     STATE_CHANGED,
     CallExtra,
+    CallFailure,
     HostId,
     Operations,
     StateUpdate,
@@ -455,8 +456,14 @@ class Turns:
             ):
                 self.answers_unasked += 1
                 continue
-            self._leave(activation, turn)
             message = text[:HANDLER_MESSAGE_CHARS_MAX]
+            is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
+            if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
+                # The message may reveal earlier results that can still be refused, so it waits as a read-only result.
+                turn.failure = CallFailure(turn.id, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
+                activation.late_answers += ((number, "", b"", ()),)
+                continue
+            self._leave(activation, turn)
             if turn.is_void:
                 self._end(turn)
             elif code in _HOST_PROBLEMS:
@@ -465,7 +472,7 @@ class Turns:
                 self.results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
             elif code == ErrorCode.UNKNOWN_ACTION:
                 self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
-            elif turn.deadline_ns <= now_ns + _ROUNDED_NS:  # the host skipped the expired turn
+            elif is_expired:  # the host skipped the turn
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif activation.key is None:
                 self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)

@@ -1,7 +1,9 @@
 """Turns of an opaque actor that are in flight or queued when its activation must reload the state from a majority."""
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX
@@ -87,3 +89,20 @@ def test_preempted_activation_without_a_ballot_continues_if_the_reachable_voters
     answer(mesh.hosts["a"], "y")
     mesh.deliver()
     assert b"1xy" == node.reply(call).payload
+
+
+@pytest.mark.parametrize(("partition_ms", "code"), [(100, ErrorCode.HANDLER_ERROR), (6_000, ErrorCode.UNDONE)])
+def test_handler_error_does_not_reveal_an_earlier_result_that_waits_for_a_reload(partition_ms, code):
+    mesh = Cluster()
+    node, host = mesh.nodes["a"], mesh.hosts["a"]
+    mesh.add("a", "1")
+    _, call = mesh.call("a"), mesh.call("a")
+    first, second = host.take()
+    mesh.cut("ab", "ac")
+    mesh.advance(3_000)
+    finish(host, first, b"1x")
+    host.answer([], [(second.number, "the state is 1x", ErrorCode.HANDLER_ERROR)])
+    mesh.advance(partition_ms)  # after five seconds the reload fails, and the first result is refused
+    mesh.join("ab", "ac")
+    mesh.advance(1_000)
+    assert (code, Outcome.NOT_APPLIED) == node.failure(call)[1:3]
