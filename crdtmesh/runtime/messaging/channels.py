@@ -196,7 +196,24 @@ class Channels:
                 # here, so that the backlog can be passed on to the new action.
                 with suppress(ReplicationError):
                     self._record_former(actor, topic, [action], [])
+            if has_ended and self._hosts.has_host(actor):
+                with suppress(ReplicationError):
+                    self._restore(actor, Channel(topic, action))
         return version != self._former.version
+
+    def _restore(self, actor: ActorAddress, ended: Channel) -> None:
+        """Stores a subscription again that a node with another release has removed, although a local host declares it.
+
+        That node did not know this node's offer yet, for example because it had just started. A subscription that was
+        replaced by another action is left alone, because that action gets the messages.
+        """
+        definition = self._hosts.definition(actor)
+        if definition is None or ended not in definition.channels:
+            return
+        has_other_release = any(ended not in each.channels for each in self._remote_offers.by_node(actor).values())
+        stored = [each for each in self.durable.of_actor(actor) if each.topic == ended.topic]
+        if has_other_release and all(each in definition.channels for each in stored):
+            self.durable.change(actor, ended.topic, add=[ended.action])
 
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Subscribes an instance of a template to its declared topics, when the instance is activated."""

@@ -11,6 +11,7 @@ from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOP
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, TYPE_URL, definition
 
 INSTANCE = ActorAddress(SYSTEM, "bills-1", "bills")
+LISTENERS = EntryKey("_mesh", f"listener\x1f{SYSTEM}\x1f{TOPIC}", "ORSet")
 
 
 def methods(*actions, topic=TOPIC, **changes):
@@ -35,7 +36,7 @@ def offers_of(declared):
 def test_new_subscription_stays_while_any_other_node_declares_it(deployed):
     node = keeping()
     node.connect(definition(BILLS))
-    node.update(EntryKey("_mesh", f"listener\x1f{SYSTEM}\x1f{TOPIC}", "ORSet"), "add", ["", "bills", "echo"])
+    node.update(LISTENERS, "add", ["", "bills", "echo"])
     offers = {name: offers_of(listening() if name == deployed else definition(BILLS)) for name in "bc"}
     node.runtime.remote_offers_changed(offers)
     assert [(BILLS, "echo")] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
@@ -86,3 +87,14 @@ def test_instance_gets_no_messages_of_a_topic_that_its_template_has_dropped():
     host = node.connect(named("bill", kind=Kind.UNNAMED))
     send(node, 1)
     assert [[("bill", 1)]] == consume([host], lambda: node.advance(25), 3), "a rollback restores the subscription"
+
+
+@pytest.mark.parametrize("older", [(), ("audit",)])
+def test_subscription_is_restored_if_a_node_with_the_previous_release_removes_it(older):
+    # That node has just started, and does not know yet what the other nodes declare.
+    node = keeping()
+    host = node.connect(methods(*older, "book"))
+    node.runtime.remote_offers_changed({"b": offers_of(methods(*older) if older else definition(BILLS))})
+    node.update(LISTENERS, "remove", ["", "bills", "book"])
+    node.lose(host)
+    assert (BILLS, "book") in node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
