@@ -221,21 +221,37 @@ class Runtime:
 
     def host_leaving(self, host: HostId) -> None:
         """Stops sending turns to a host that is leaving. It may still finish the turns that it has."""
+        latest = self._latest_definitions(host)
         if (record := self._hosts.retire(host)) is not None:
             self._channels.names_changed()
             self._lifecycle.host_leaving(record, now_ns=self._kernel.now_ns)
+            self._declare_reverted(latest)
             self.jobs.host_leaving(host)
             self._kernel.emit(OffersChanged())
 
     def host_lost(self, host: HostId) -> None:
         """Handles the end of a host's stream. Its turns fail with `host_lost`, and queued calls are routed again."""
+        latest = self._latest_definitions(host)
         if (record := self._hosts.lose(host)) is None:
             return
         self._channels.names_changed()
         self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
+        self._declare_reverted(latest)
         self.jobs.owners_changed()
         self._kernel.emit(OffersChanged())
+
+    def _latest_definitions(self, host: HostId) -> dict[ActorAddress, ActorDefinition | None]:
+        """Returns the definition that is in effect for each actor of a host."""
+        record = self._hosts.get(host)
+        return {} if record is None else {actor: self._hosts.definition(actor) for actor in record.definitions}
+
+    def _declare_reverted(self, before: Mapping[ActorAddress, ActorDefinition | None]) -> None:
+        """Updates the subscriptions and projections of actors that have reverted to a remaining host's definition."""
+        now = [self._hosts.definition(actor) for actor in before if self._hosts.has_host(actor)]
+        if reverted := [each for each in now if each is not None and each != before[each.address]]:
+            self._channels.declared(reverted)
+            self._scheduler.declared(reverted)
 
     # --- instances of templates
 

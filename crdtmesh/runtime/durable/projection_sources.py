@@ -154,6 +154,9 @@ class ProjectionSources:
         actor = definition.address
         before = self._declared.get(actor)
         if before is not None and (before.follows, before.handlers) == (definition.follows, definition.handlers):
+            self._declared[actor] = definition  # its retry policies may have changed
+            if actor in self.owned:
+                self.owned[actor].definition = definition
             return
         # An actor that used to be a projection is registered too, so that its stored handlers (tracks) get marked as
         # inactive.

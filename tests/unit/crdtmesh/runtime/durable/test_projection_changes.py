@@ -1,7 +1,10 @@
 """Projections across renames, upgrades, resets and lost events."""
 
+from dataclasses import replace
+
 import pytest
 
+from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import state_key
 from crdtmesh.runtime.definition import Follow, Handler, Kind
@@ -281,3 +284,23 @@ def test_events_of_a_source_whose_state_expires_are_a_gap():
     for _ in range(3):
         shop.node.advance(10_000)
     assert [f"missed 2 events between 1 and 2 of {ANN}: the source was deleted"] == gaps(shop)
+
+
+def test_projection_continues_at_the_old_host_if_the_host_of_a_new_release_exits():
+    shop = shop_with("count")
+    shop.put("ann1")
+    deploy(shop, "renamed")
+    stop(shop)
+    shop.put("ann2")
+    assert (["1", "2"], []) == (shop.of("ann"), reasons(shop))
+
+
+def test_failing_event_is_retried_by_the_policy_of_the_latest_release():
+    shop = shop_with("count")
+    stop(shop)
+    hourly = (("count", RetryPolicy(9, 3_600_000, 3_600_000, 0.0)),)
+    shop.hosts.append(shop.node.connect(replace(projection("count"), retries=hourly)))
+    shop.failing = b"ann1"
+    shop.put("ann1")
+    shop.node.advance(10_000)
+    assert [] == shop.hosts[-1].take()

@@ -98,3 +98,12 @@ def test_subscription_is_restored_if_a_node_with_the_previous_release_removes_it
     node.update(LISTENERS, "remove", ["", "bills", "book"])
     node.lose(host)
     assert (BILLS, "book") in node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+def test_old_host_subscribes_again_if_the_host_of_a_release_without_the_topic_exits():
+    node = keeping()
+    old = node.connect(listening())
+    node.lose(node.connect(definition(BILLS)))
+    node.lose(old)
+    send(node, 0)
+    assert [[("echo", 0)]] == consume([node.connect(listening())], lambda: node.advance(25), 3)
