@@ -388,7 +388,7 @@ class Jobs:
     def _place(self, record: Record) -> bool:
         """Starts a job on a local host, or makes another node its owner. Returns False if the job has to wait.
 
-        Fails the job if it has been due for a day and none of its actor's hosts has its action.
+        Fails the job if it has been due for a day and none of its actor's hosts can run it.
         """
         job = record.job
         is_owner = self._may_start_as_owner(job)
@@ -400,7 +400,7 @@ class Jobs:
             return True
         if not is_owner or not self._slots.lacks_action(job):
             return False
-        message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more"
+        message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more, or the actor has a state"
         failure = CallFailure(0, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
         age_ms = self._kernel.agreed_ms - (job.asked_ms or self._kernel.agreed_ms)
         if decide(JOB_DEFAULTS, None, failure, attempts=0, age_ms=age_ms, name=job.id) is not None:

@@ -8,7 +8,7 @@ with the actors that they host, and their load is known from the replicated reco
 from collections.abc import Collection
 from typing import Final
 
-from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT
+from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT, StateKind
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.messages import HostId
@@ -82,18 +82,17 @@ class Slots:
         return node if node and utilisation < min(own, 1.0) else host
 
     def lacks_action(self, job: Job) -> bool:
-        """Whether the job's actor has hosts, and none of them in the whole mesh has the job's action."""
-        actions = [host.definition(job.actor).actions for host in self._hosts.with_latest_definition(job.actor)]
-        offers = self._offers.by_node(job.actor).values()
-        if any(job.action in each for each in actions) or any(job.action in offer.actions for offer in offers):
+        """Whether the job's actor has hosts, and none of them in the whole mesh can run the job's action as a job."""
+        hosts, offers = self._hosts.with_latest_definition(job.actor), self._offers.by_node(job.actor).values()
+        if any(_host_can_run(host, job) for host in hosts):
             return False
-        return bool(actions or offers)
+        return bool(hosts or offers) and not any(_can_run(offer.actions, offer.state, job) for offer in offers)
 
     def _usable_hosts(self, job: Job) -> list[Host]:
         if self._router.is_draining:
             return []
         hosts = self._hosts.with_latest_definition(job.actor)
-        return [host for host in hosts if not host.is_finishing and job.action in host.definition(job.actor).actions]
+        return [host for host in hosts if not host.is_finishing and _host_can_run(host, job)]
 
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
         """Returns the utilisation (jobs / capacity) and name of the least loaded other node, or "" as the name if none.
@@ -103,7 +102,7 @@ class Slots:
         """
         found: list[tuple[float, str]] = []
         for node, offer in self._offers.by_node(job.actor).items():
-            if job.action not in offer.actions:
+            if not _can_run(offer.actions, offer.state, job):
                 continue
             if offer.job_hosts is None:
                 slots = limit if self._store.is_legacy(job) else 0
@@ -112,6 +111,16 @@ class Slots:
             if slots and node in self._routes.reachable:
                 found.append((self._store.index.load(job.kind, node) / slots, node))
         return min(found, default=(0.0, ""))
+
+
+def _can_run(actions: Collection[str], state: StateKind, job: Job) -> bool:
+    """Whether an actor can run a job. A release since the submission may have removed the action or added a state."""
+    return state is StateKind.NONE and job.action in actions
+
+
+def _host_can_run(host: Host, job: Job) -> bool:
+    definition = host.definition(job.actor)
+    return _can_run(definition.actions, definition.state, job)
 
 
 def _busy(host: Host, kind: Kind) -> int:

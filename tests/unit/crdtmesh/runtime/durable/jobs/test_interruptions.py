@@ -1,8 +1,11 @@
 """Jobs whose host, owner or voter list changes at an awkward moment."""
 
+import pytest
+
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import voters_key
+from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
@@ -106,3 +109,15 @@ def test_id_is_a_new_job_after_its_result_has_expired():
     cluster.finish("b", b"second")
     cluster.run(5_000)
     assert ([1, 1, 0], {b"second"}) == (cluster.started(), cluster.outcomes())
+
+
+@pytest.mark.parametrize("type_name", ["PNCounter", None], ids=["crdt", "opaque"])
+def test_job_whose_actor_has_gained_a_state_waits_and_then_becomes_a_dead_letter(type_name):
+    node, host = node_with_host()
+    submit(node)
+    node.lose(host)
+    newer = node.connect(definition(ECHO, type_name, is_stateful=True))
+    node.advance(6_000)
+    assert ([], False) == (newer.take(), job(node).is_final)
+    node.advance(UPGRADE_MS_MAX)
+    assert "has a state" in job(node).failure.message
