@@ -29,8 +29,9 @@ from crdtmesh.replication.explain.explanation import EntryCapture
 from crdtmesh.replication.explain.peers import PeerExplainer
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import Level
-from crdtmesh.replication.log.checkpoint import CALLS_KEY, load_rows
+from crdtmesh.replication.log.checkpoint import CALLS_KEY
 from crdtmesh.replication.log.commit_barrier import OwnCopy
+from crdtmesh.replication.log.loader import load_rows
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions

@@ -12,7 +12,8 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.grpc_api import state as edge_state
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.replication import updates as updating
-from crdtmesh.replication.log.checkpoint import SHARD_KIND, RowLoader
+from crdtmesh.replication.log.checkpoint import SHARD_KIND
+from crdtmesh.replication.log.loader import RowLoader
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.quorum import Quorum

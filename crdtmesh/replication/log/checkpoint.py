@@ -28,27 +28,21 @@ the log rows that removed them are deleted.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.core.codec import Reader, Writer
+from crdtmesh.crdts.core.codec import Writer
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
-from crdtmesh.crdts.errors import CodecError, CrdtError
-from crdtmesh.persistence.base import Loaded, Record, StateRecord, StateRows, TrimLog
-from crdtmesh.persistence.errors import CorruptRecord
-from crdtmesh.replication.agreement.promises import PROMISE_KIND
-from crdtmesh.replication.errors import shown
+from crdtmesh.persistence.base import Record, StateRecord, TrimLog
 from crdtmesh.replication.levels import MESH_SYSTEM
-from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
+from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.entry import Entry
-from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.large_pieces import large_pieces
 from crdtmesh.replication.state.offloaded_rows import OffloadedRow
-from crdtmesh.replication.state.rows import name_in, write_row
+from crdtmesh.replication.state.rows import write_row
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.state.systems import Systems
 
 CLOCK_KEY: Final = b"C"
 PEERS_KEY: Final = b"R"
@@ -370,149 +364,3 @@ def index_record(
         numbers += (place(first >> DOT_BITS), first & N_MAX, last & N_MAX)
     writer.integers(numbers)
     return StateRecord(key, writer.finish())
-
-
-def load_rows(
-    loaded: Iterable[Loaded], systems: Systems, checkpoints: Checkpoints, replay: Callable[[bytes], None]
-) -> "RowLoader":
-    """Loads the records of a store: first the state rows, then the log.
-
-    Args:
-        systems: receives the loaded shards.
-        checkpoints: is initialized with the state on disk.
-        replay: applies one message of the log.
-
-    Raises:
-        CorruptRecord: a record is not valid for this version.
-    """
-    loader = RowLoader(systems)
-    is_state_loaded = False
-    for record in loaded:
-        if isinstance(record, StateRows):
-            if not loader.load_next(record):
-                for row in record.records():
-                    loader.load(row)
-            continue
-        if not is_state_loaded:
-            checkpoints.loaded(systems, loader.index_rows)
-            is_state_loaded = True
-        replay(record.data)
-        checkpoints.logged(len(record.data))
-    if not is_state_loaded:
-        checkpoints.loaded(systems, loader.index_rows)
-    return loader
-
-
-def _read_run(reader: Reader) -> tuple[Dot, Dot]:
-    replica = reader.replica()
-    first = reader.integer(N_MAX, least=1)
-    last = reader.integer(N_MAX, least=first)
-    return replica << DOT_BITS | first, replica << DOT_BITS | last
-
-
-def _begins_well(data: bytes) -> bool:
-    try:
-        name_in(data)
-    except CrdtError:
-        return False
-    return True
-
-
-class RowLoader:
-    """Restores shards from state rows. Rows usually arrive in key order, which allows a fast path."""
-
-    def __init__(self, systems: Systems) -> None:
-        self._systems = systems
-        self.clock_bound_ms = 0
-        self.peers = PeersRow()
-        self.index_rows: dict[ShardName, int] = {}
-        self.promises: list[tuple[bytes, bytes]] = []
-        # The key prefix and the shard's `EntryTable` of the entry that was loaded last. The next row usually belongs to
-        # the same shard.
-        self._entry_head = b""
-        self._entries: EntryTable | None = None
-
-    def load_next(self, rows: StateRows) -> bool:
-        """Fast path: loads rows in bulk if they are all entries of the previous entry's shard. Returns False if not.
-
-        Raises:
-            CorruptRecord: a row does not start like an entry, or two rows have the same name.
-        """
-        keys, contents = rows
-        head = keys[0][:-8]
-        if self._entries is None or head != self._entry_head or keys[-1][:-8] != head:
-            return False
-        # If the keys are sorted, all rows in between belong to this shard too. A damaged page may break the order.
-        if sorted(keys) != list(keys):
-            return False
-        first, last = (int.from_bytes(key[-8:], "big") for key in (keys[0], keys[-1]))
-        numbers: Sequence[int] = range(first, last + 1)
-        if len(numbers) != len(keys):
-            numbers = [int.from_bytes(key[-8:], "big") for key in keys]
-        try:
-            return self._entries.restore_rows(numbers, contents)
-        except CrdtError as error:
-            which = next(key for key, data in zip(keys, contents, strict=True) if not _begins_well(data))
-            raise CorruptRecord(f"state row {shown(which)} can't be read: {error}; restore a backup") from error
-        except ValueError as doubled:
-            raise CorruptRecord(f"state rows from {shown(keys[0])} on: {doubled}; restore a backup") from doubled
-
-    def load(self, record: StateRecord) -> None:
-        """Loads one row.
-
-        Raises:
-            CorruptRecord: the row is not valid for this version, or the data has a different number of shards.
-        """
-        key, data = record.key, record.data
-        try:
-            if data is None:
-                raise CodecError("the row has no data")
-            if key == PEERS_KEY:
-                self.peers = PeersRow.of(data)
-                return
-            if key == CALLS_KEY:
-                return
-            if key == CLOCK_KEY:
-                self.clock_bound_ms = int.from_bytes(data, "big")
-                return
-            if key[:1] == PROMISE_KIND:
-                self.promises.append((key[1:], data))
-                return
-            self._load_shard_row(key, data)
-        except (CrdtError, IndexError, ValueError) as error:
-            raise CorruptRecord(f"state row {shown(key)} can't be read: {error}; restore a backup") from error
-
-    def _load_shard_row(self, key: bytes, data: bytes) -> None:
-        kind, shards = key[:1], key[1] + 1
-        if shards != self._systems.shards:
-            raise CorruptRecord(f"shards={self._systems.shards}, but the data has {shards}; set shards={shards}")
-        end = 3 + key[2]
-        shard = self._systems.restore(key[3:end].decode()).shard(key[end])
-        if kind == PIECE_KIND:
-            dot = shard.table.intern(key[end + 9 : -8]) << DOT_BITS | int.from_bytes(key[-8:], "big")
-            shard.entries.restore_piece(int.from_bytes(key[end + 1 : end + 9], "big"), dot, data)
-            return
-        number = int.from_bytes(key[end + 1 :], "big")
-        if kind == ENTRY_KIND:
-            shard.entries.restore_row(number, data)
-            self._entry_head, self._entries = key[:-8], shard.entries
-            return
-        reader = Reader(data, shard.table, size_bytes_max=64 * MESSAGE_BYTES_MAX)
-        if kind == INDEX_KIND:
-            self._load_index(shard, number, reader)
-        elif kind == SHARD_KIND:
-            shard.applied.update(reader.context())
-            shard.known.update(reader.context())
-            shard.low.update(reader.context())
-        else:
-            raise CodecError("unknown kind of row")
-        reader.finish()
-
-    def _load_index(self, shard: Shard, count: int, reader: Reader) -> None:
-        for _ in range(reader.count()):
-            first, last = _read_run(reader)
-            shard.index.add(first >> DOT_BITS, first & N_MAX, last & N_MAX, reader.integer((1 << 32) - 1))
-        for _ in range(reader.count()):
-            shard.spans.add(*_read_run(reader))
-        name = shard.system, shard.number
-        self.index_rows[name] = max(self.index_rows.get(name, 0), count + 1)
