@@ -41,6 +41,7 @@ from crdtmesh.replication.levels import MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.log.checkpoint import PeersRow
 from crdtmesh.replication.outputs import Reconciled
 from crdtmesh.replication.quorum import messages as quorum_wire
+from crdtmesh.replication.quorum.catch_up_responses import send_marks, send_promises, send_told
 from crdtmesh.replication.quorum.catch_up_targets import CatchUpTargets
 from crdtmesh.replication.quorum.unknown_voters import UnknownVoters
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
@@ -462,40 +463,11 @@ class Recovery:
                 self._waiting[peer] = number  # `flush` retries after every relevant change
                 return
             if self._is_new:
-                self._send_told(peer, number, 0)
+                send_told(self._kernel, peer, number, 0)
                 return
             if not is_counted:
                 status = quorum_wire.VoterStatus.UNCOUNTED
             elif configuration_id == self._complete_under_id:
                 status = quorum_wire.VoterStatus.WHOLE
-            parts = self._send_promises(peer, number)
-        self._send_told(peer, number, parts + self._send_marks(peer, number), status)
-
-    def _send_told(
-        self, peer: str, number: int, count: int, status: quorum_wire.VoterStatus = quorum_wire.VoterStatus.COUNTED
-    ) -> None:
-        body = body_of(ReplicaTable(), quorum_wire.write_told, quorum_wire.Told(number, count, status))
-        self._kernel.send_body(peer, wire.Kind.TOLD, body)
-
-    def _send_promises(self, peer: str, number: int) -> int:
-        """Sends all Paxos promises of this node to a peer that is catching up, and returns the number of messages."""
-        promises, most = self._promises.all(), quorum_wire.PROMISES_PER_MESSAGE_MAX
-        parts = [tuple(promises[first : first + most]) for first in range(0, len(promises), most)]
-        for part, some in enumerate(parts):
-            body = body_of(ReplicaTable(), quorum_wire.INHERIT.write, quorum_wire.PromiseTransfer(number, part, some))
-            self._kernel.send_body(peer, wire.Kind.INHERIT, body)
-        return len(parts)
-
-    def _send_marks(self, peer: str, number: int) -> int:
-        """Lists the events applied here for a peer, in one message per non-empty system. Returns the message count."""
-        systems = self._kernel.systems
-        marks = 0
-        for name in systems.names:
-            system = systems.get(name)
-            assert system is not None
-            applied = tuple((shard.number, shard.applied) for shard in system if shard.applied)
-            if applied:
-                marks += 1
-                body = body_of(system.table, quorum_wire.MARK.write, quorum_wire.Mark(number, applied))
-                self._kernel.send_body(peer, wire.Kind.MARK, body, name)
-        return marks
+            parts = send_promises(self._kernel, self._promises, peer, number)
+        send_told(self._kernel, peer, number, parts + send_marks(self._kernel, peer, number), status)
