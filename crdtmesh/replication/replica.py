@@ -33,6 +33,7 @@ from crdtmesh.replication.log.checkpoint import CALLS_KEY
 from crdtmesh.replication.log.commit_barrier import OwnCopy
 from crdtmesh.replication.log.loader import load_rows
 from crdtmesh.replication.offload import OffloadedWork
+from crdtmesh.replication.offload_policy import OffloadPolicy
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, Outgoing, RightsWanted
@@ -62,8 +63,8 @@ from crdtmesh.replication.state.systems import (
 )
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 from crdtmesh.replication.transfer.transfer import Transfer
-from crdtmesh.replication.update import Update
-from crdtmesh.replication.updates import UpdateResult, Updates
+from crdtmesh.replication.update import Update, UpdateResult
+from crdtmesh.replication.updates import Updates
 
 T = TypeVar("T", bound=Hashable)
 
@@ -109,8 +110,9 @@ class Replica:
         self._event_writer: Final = EventWriter(kernel, self._expiry)
         self._updates: Final = Updates(kernel, self._event_writer, self._expiry)
         self.begin_offloaded: Final = self._updates.begin_offloaded
-        self.unmeasured: Final = self._updates.unmeasured
-        self.should_offload: Final = self._updates.should_offload
+        offload_policy = OffloadPolicy(kernel)
+        self.unmeasured: Final = offload_policy.unmeasured
+        self.should_offload: Final = offload_policy.should_offload
         self._repairer: Final = Repairer(kernel, rng)
         self._quorum: Final = Quorum(kernel, self._updates, rng)
         self.bootstrap: Final = self._quorum.bootstrap

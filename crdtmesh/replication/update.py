@@ -1,14 +1,18 @@
-"""Update: operations on entries and their options, passed as one value from the node's endpoint to the shard."""
+"""An update and its result. The update's operations and options travel as one value from the endpoint to the shard."""
 
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.offload import OffloadedWork
-from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.entry import Snapshot
+from crdtmesh.replication.options import ENTRY_BYTES_MAX
+from crdtmesh.replication.outputs import EntryKey, EventRun
+from crdtmesh.replication.state.entry import EntryView, Snapshot
 from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
+from crdtmesh.replication.state.operation_sizes import size_of
 
 Part = tuple[EntryKey, Sequence[Operation]]
 """One entry of an update, and its operations."""
@@ -141,3 +145,37 @@ class Update:
         )
         update.precomputed = self.precomputed
         return update
+
+
+class UpdateResult:
+    """The effect of an update in memory. It is not durable until `Committed` is emitted for the update's ticket.
+
+    Attributes:
+        event: the dot range of the update; None if no operation had an effect.
+        touched: the elements of the first entry that changed, or WHOLE; empty if there was no effect.
+        entry: the first entry after the update.
+        others: the further entries after the update, in the order in which they were listed.
+    """
+
+    __slots__ = ("entry", "event", "others", "touched")
+
+    def __init__(
+        self, event: EventRun | None, touched: Touched, entry: EntryView, others: Sequence[EntryView] = ()
+    ) -> None:
+        self.event: Final = event
+        self.touched: Final = touched
+        self.entry: Final = entry
+        self.others: Final = others
+
+
+def require_size(update: Update) -> None:
+    """Checks that an update of several entries fits in one message.
+
+    Raises:
+        LimitExceeded: the update is larger than the limit for one entry.
+    """
+    size = size_of(update.operations)
+    for _, operations in (*update.others, *update.companions):
+        size += size_of(operations)
+    if size > ENTRY_BYTES_MAX:
+        raise LimitExceeded(f"an update of at most {ENTRY_BYTES_MAX} bytes expected, {size} found; split it")

@@ -13,58 +13,30 @@ from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.core.dots import N_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError, UnknownType
-from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
-from crdtmesh.crdts.removals import empties, removal_of, replaces, shrinks
+from crdtmesh.crdts.removals import removal_of, replaces, shrinks
 from crdtmesh.replication.errors import LimitExceeded, ReplicationError, SnapshotInUse
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN, OffloadedUpdate, view_of
+from crdtmesh.replication.offloaded_updates import OffloadedUpdate, view_of
 from crdtmesh.replication.options import (
     COMPANIONS_PER_EVENT_MAX,
-    ENTRY_BYTES_MAX,
     ENTRY_BYTES_SOFT,
     KEYS_PER_EVENT_MAX,
     OPERATIONS_PER_UPDATE_MAX,
 )
 from crdtmesh.replication.outputs import Changed, EntryKey, EventRun
 from crdtmesh.replication.state import operation_ids
-from crdtmesh.replication.state.entry import Entry, EntryView, Snapshot
-from crdtmesh.replication.state.entry_sizes import is_measured, length_of, require_room
+from crdtmesh.replication.state.entry import Entry, Snapshot
+from crdtmesh.replication.state.entry_sizes import require_room
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, checked_ttl, expiry_key, writing
-from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
-from crdtmesh.replication.state.offloaded_rows import OffloadedRow
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
-from crdtmesh.replication.update import Part, Update
-
-# A turn on a missing key creates an empty entry (700 bytes), even if it only reads. After this many such entries, those
-# that were never written are dropped.
-UNTOUCHED_MAX: Final = 1_024
+from crdtmesh.replication.state.untouched_entries import UntouchedEntries
+from crdtmesh.replication.update import Part, Update, UpdateResult, require_size
 
 _Part = tuple[Entry, Sequence[Operation]]
-
-
-class UpdateResult:
-    """The effect of an update in memory. It is not durable until `Committed` is emitted for the update's ticket.
-
-    Attributes:
-        event: the dot range of the update; None if no operation had an effect.
-        touched: the elements of the first entry that changed, or WHOLE; empty if there was no effect.
-        entry: the first entry after the update.
-        others: the further entries after the update, in the order in which they were listed.
-    """
-
-    __slots__ = ("entry", "event", "others", "touched")
-
-    def __init__(
-        self, event: EventRun | None, touched: Touched, entry: EntryView, others: Sequence[EntryView] = ()
-    ) -> None:
-        self.event: Final = event
-        self.touched: Final = touched
-        self.entry: Final = entry
-        self.others: Final = others
 
 
 class Updates:
@@ -79,8 +51,7 @@ class Updates:
         self._is_system_new = False
         # Entries that the current update has grown past the soft size limit. Each causes an alarm once it is applied.
         self._outgrown: list[Entry] = []
-        self._untouched: list[Entry] = []
-        self._untouched_max = UNTOUCHED_MAX
+        self._untouched: Final = UntouchedEntries(kernel.systems)
         # Returns the keys of the hidden entries that must be removed together with an expired entry.
         self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
         # Converts a reading of the local wall clock to the median of the voters' clocks.
@@ -154,7 +125,7 @@ class Updates:
     ) -> UpdateResult:
         """Applies an update of a single entry with a ttl. A faster form of `_apply_all`, for caches and sessions."""
         if update.is_batch:
-            _require_size(update)
+            require_size(update)
         self._is_system_new = False
         made: list[Entry] = []
         try:
@@ -169,7 +140,7 @@ class Updates:
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update whose `companions` (such as outbox calls) do not fit in one event, as several events."""
-        _require_size(update)
+        require_size(update)
         companions, most = update.companions, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.with_companions(companions[:most]), ticket=None, wall_ms=wall_ms)
         run = done.event
@@ -207,38 +178,6 @@ class Updates:
         self._event_writer.changes.size_bytes = 0
         self._outgrown.clear()
 
-    def should_offload(self, parts: Iterable[Part]) -> bool:
-        """Returns True if an update should run in a thread, because it is large or does heavy work on a large entry."""
-        options = self._kernel.options
-        if not options.offload_bytes_min:
-            return False
-        for key, operations in parts:
-            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_large(size_of(operations)):
-                return True
-            is_json = key.type_name == JSON_DOCUMENT.name
-            entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
-            if entry is None or not options.is_large(length_of(entry)):
-                continue
-            if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):
-                return True
-        return False
-
-    def unmeasured(self, update: Update) -> list[OffloadedRow]:
-        """Returns work for a thread: encoding the large entries whose size this update must check against the limit.
-
-        Once an entry is encoded, the check on the event loop is O(1).
-        """
-        found: list[OffloadedRow] = []
-        for key, operations in update.parts:
-            shard = self._systems.find_for(key)
-            entry = None if shard is None else shard.entries.find(key[1:])
-            if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
-                continue
-            if self._kernel.options.is_large(entry.size_bytes) and is_measured(entry, size_of(operations)):
-                found.append(OffloadedRow(entry, shard.table))
-                found[-1].begin()
-        return found
-
     def begin_offloaded(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
         """Creates the `OffloadedUpdate` for an update. It becomes `update.precomputed` after it has run in a thread.
 
@@ -249,8 +188,7 @@ class Updates:
         """
         if len(update.companions) > COMPANIONS_PER_EVENT_MAX:
             return None
-        if len(self._untouched) >= self._untouched_max:
-            self._forget_untouched()
+        self._untouched.sweep_if_full()
         made: list[Entry] = []
         try:
             prepared = self._prepare(update, wall_ms)
@@ -260,7 +198,7 @@ class Updates:
         except (CrdtError, ReplicationError):
             return None
         finally:
-            self._untouched += made
+            self._untouched.entries += made
         return OffloadedUpdate(
             update, prepared[0], parts, size_bytes=self._event_writer.changes.size_bytes, wall_ms=wall_ms
         )
@@ -313,7 +251,7 @@ class Updates:
         keys = [key for key, _ in updates]
         require_batch(keys[:named], shards=self._systems.shards)
         if update.is_batch or update.companions:
-            _require_size(update)
+            require_size(update)
         self._is_system_new = keys[0].system not in self._systems
         shard = self._systems.find_for(keys[0]) or self._systems.make(keys[0].system).shard_of(keys[0].key)
         ttls = []
@@ -400,26 +338,12 @@ class Updates:
 
         Complexity: O(1), amortised.
         """
-        if len(self._untouched) >= self._untouched_max:
-            self._forget_untouched()
+        self._untouched.sweep_if_full()
         entry = self.make(key)[1]
-        self._untouched.append(entry)
+        self._untouched.entries.append(entry)
         return entry
 
     # --- internals
-
-    def _forget_untouched(self) -> None:
-        kept: list[Entry] = []
-        for entry in self._untouched:
-            shard = self._systems.find_for(entry.key) if entry.is_untouched else None
-            if shard is None:
-                continue
-            if entry.open_snapshot is None:
-                shard.entries.drop_unused(entry)
-            else:
-                kept.append(entry)
-        self._untouched = kept
-        self._untouched_max = 2 * len(kept) + UNTOUCHED_MAX
 
     def _ttl_of(self, key: EntryKey, ttl_ms: int | None) -> int | None:
         """Returns the ttl that an update sets, or None if the update leaves the entry's expiry unchanged."""
@@ -554,16 +478,3 @@ def _touched(changes: Iterable[Change], entry: Entry) -> Touched:
         if changed is entry:
             return touched
     return ()
-
-
-def _require_size(update: Update) -> None:
-    """Checks that an update of several entries fits in one message.
-
-    Raises:
-        LimitExceeded: the update is larger than the limit for one entry.
-    """
-    size = size_of(update.operations)
-    for _, operations in (*update.others, *update.companions):
-        size += size_of(operations)
-    if size > ENTRY_BYTES_MAX:
-        raise LimitExceeded(f"an update of at most {ENTRY_BYTES_MAX} bytes expected, {size} found; split it")

@@ -24,8 +24,8 @@ from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.update import Update
-from crdtmesh.replication.updates import UpdateResult, Updates
+from crdtmesh.replication.update import Update, UpdateResult
+from crdtmesh.replication.updates import Updates
 from crdtmesh.replication.watch.subscription import Watch
 from crdtmesh.runtime.turns import state_access
 from simulations.planted.patching import Patch

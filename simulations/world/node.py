@@ -28,7 +28,7 @@ from crdtmesh.persistence.base import Record
 from crdtmesh.persistence.errors import StorageError
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.updates import UpdateResult
+from crdtmesh.replication.update import UpdateResult
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.messages import HostId, TurnEffects
 from crdtmesh.runtime.options import RuntimeOptions

@@ -16,8 +16,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.entry import Snapshot
 from crdtmesh.replication.state.shard import Shard
-from crdtmesh.replication.update import Update
-from crdtmesh.replication.updates import UpdateResult
+from crdtmesh.replication.update import Update, UpdateResult
 from simulations.clients.history import Applied, Call, including
 
 SERVED: Final[ContextVar[Call | None]] = ContextVar("SERVED", default=None)

@@ -33,7 +33,7 @@ from crdtmesh.replication.state.events import Event as ReplicatedEvent
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.stability import prefixes
 from crdtmesh.replication.state.systems import shard_number
-from crdtmesh.replication.updates import UpdateResult
+from crdtmesh.replication.update import UpdateResult
 
 E = TypeVar("E", bound=Event)
 

@@ -11,8 +11,8 @@ from crdtmesh.replication import messages
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import parse_level, voters_key
 from crdtmesh.replication.outputs import Committed, EntryKey, Event, LevelTimeout, ReadAt, Reconciled, SendTo
+from crdtmesh.replication.state.untouched_entries import UNTOUCHED_MAX
 from crdtmesh.replication.update import Update
-from crdtmesh.replication.updates import UNTOUCHED_MAX
 from tests.unit.crdtmesh.replication.mesh import (
     LEVEL_TIMEOUT_NS,
     LIST,

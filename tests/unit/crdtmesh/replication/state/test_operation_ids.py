@@ -20,8 +20,7 @@ from crdtmesh.replication.state.operation_ids import (
     PRUNE_EVERY,
     ids_key,
 )
-from crdtmesh.replication.update import Update
-from crdtmesh.replication.updates import UpdateResult
+from crdtmesh.replication.update import Update, UpdateResult
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, remove
 
 

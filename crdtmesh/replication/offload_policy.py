@@ -1,0 +1,54 @@
+"""Decides which work of a local update is too slow for the event loop, and must run in a worker thread."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from crdtmesh.crdts.json.json_document import JSON_DOCUMENT
+from crdtmesh.crdts.removals import empties
+from crdtmesh.replication.kernel import Kernel
+from crdtmesh.replication.offloaded_updates import OFFLOAD_OPERATIONS_MIN
+from crdtmesh.replication.state.entry_sizes import is_measured, length_of
+from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE
+from crdtmesh.replication.state.offloaded_rows import OffloadedRow
+from crdtmesh.replication.state.operation_sizes import size_of
+from crdtmesh.replication.update import Part, Update
+
+
+class OffloadPolicy:
+    """Inspects updates before they are applied. `offloaded_updates` does the work in the thread."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel: Final = kernel
+        self._systems: Final = kernel.systems
+
+    def should_offload(self, parts: Iterable[Part]) -> bool:
+        """Returns True if an update should run in a thread, because it is large or does heavy work on a large entry."""
+        options = self._kernel.options
+        if not options.offload_bytes_min:
+            return False
+        for key, operations in parts:
+            if len(operations) > OFFLOAD_OPERATIONS_MIN or options.is_large(size_of(operations)):
+                return True
+            is_json = key.type_name == JSON_DOCUMENT.name
+            entry = self._systems.entry(key) if is_json or any(map(empties, operations)) else None
+            if entry is None or not options.is_large(length_of(entry)):
+                continue
+            if not is_json or any(JSON_DOCUMENT.takes_long(entry.store, each) for each in operations):
+                return True
+        return False
+
+    def unmeasured(self, update: Update) -> list[OffloadedRow]:
+        """Returns work for a thread: encoding the large entries whose size this update must check against the limit.
+
+        Once an entry is encoded, the check on the event loop is O(1).
+        """
+        found: list[OffloadedRow] = []
+        for key, operations in update.parts:
+            shard = self._systems.find_for(key)
+            entry = None if shard is None else shard.entries.find(key[1:])
+            if shard is None or entry is None or entry.row or key.type_name == DOCUMENT_TYPE:
+                continue
+            if self._kernel.options.is_large(entry.size_bytes) and is_measured(entry, size_of(operations)):
+                found.append(OffloadedRow(entry, shard.table))
+                found[-1].begin()
+        return found
