@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.replication.quorum.bootstrap import Bootstrap
 from crdtmesh.replication.quorum.bootstrap_status import BootstrapStatus
-from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.recovery import Recovery
+from crdtmesh.replication.quorum.writes import QuorumWrites
 from crdtmesh.runtime.runtime import Runtime
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
@@ -52,7 +52,7 @@ def count_at_once_after_giving_way(patch: Patch) -> None:
 
 def go_on_with_what_was_under_way(patch: Patch) -> None:
     """Rule `over`: a node that gives up its own mesh ends its operations in flight, for both voters and callers."""
-    patch.setattr(Coordinator, "end_claims", lambda self: None)
+    patch.setattr(QuorumWrites, "end_claims", lambda self: None)
     patch.setattr(Runtime, "prepare_to_join", lambda self: None)
 
 

@@ -19,7 +19,7 @@ from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.messages import Repair
 from crdtmesh.replication.options import ReplicationOptions
-from crdtmesh.replication.quorum import coordinator
+from crdtmesh.replication.quorum import coordinator, writes
 from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.expiry import Expiry
@@ -235,7 +235,8 @@ def put_two_entries_under_one_dot(patch: Patch) -> None:
 
 def acknowledge_levels_with_one_disk(patch: Patch) -> None:
     """A write is acknowledged only when as many disks have it as its consistency level requires."""
-    patch.setattr(coordinator, "needed_of", lambda level, voters, kernel: 1)
+    for module in (coordinator, writes):
+        patch.setattr(module, "needed_of", lambda level, voters, kernel: 1)
 
 
 def answer_well_after_a_failed_commit(patch: Patch) -> None:

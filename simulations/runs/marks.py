@@ -19,9 +19,9 @@ from crdtmesh.replication.anti_entropy.repair_session import RepairSession
 from crdtmesh.replication.log.checkpoint import Checkpoints
 from crdtmesh.replication.offloaded_joins import OffloadedJoin
 from crdtmesh.replication.push.tree import Relay
-from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.request_sender import RequestSender
 from crdtmesh.replication.quorum.session_tokens import Tokens
+from crdtmesh.replication.quorum.writes import QuorumWrites
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.transfer.audit import Auditor
@@ -72,7 +72,7 @@ MARKS: Final[dict[str, Mark]] = {
         Updates, Updates.remove_expired, lambda self, arguments, result: bool(result)
     ),
     "index trimmed": Mark(Shard, Shard.trim),
-    "level: a voter lacked what was asked": Mark(Coordinator, Coordinator.on_lacks),
+    "level: a voter lacked what was asked": Mark(QuorumWrites, QuorumWrites.on_lacks),
     "link abandoned a dial": Mark(LinkManager, LinkManager._abandon_dial, lambda self, arguments, result: True),
     "link backed off": Mark(Backoff, Backoff.next_delay_s, lambda self, arguments, result: self._failures > 3),
     "link drained before it closed": Mark(

@@ -19,5 +19,5 @@ Invariants:
 - A voter is removed only after the remaining voters have fetched the state of a majority (`voter_handoff`).
 - A read returns only after enough voters have the state that it returns.
 
-Read `messages` first, then `coordinator` and `voter`. `quorum` wires the parts together.
+Read `messages` first, then `coordinator`, `writes` and `voter`. `quorum` wires the parts together.
 """

@@ -169,7 +169,7 @@ class Bootstrap:
         self._kernel.require_writable()
         count = sum(self._strip_ballot(key, entry) for key, entry in list(self._registers_with_ballots()))
         self._empty_lists()
-        self._coordinator.end_claims()
+        self._coordinator.writes.end_claims()
         self._recovery.reset()
         return count
 

@@ -1,10 +1,10 @@
 """Coordinates quorum writes and reads: sends requests to voters, counts their responses, and reports timeouts.
 
-Writes. The writes to a shard in one flush share a *batch*, which sends each voter one request for all of their events.
+This module has the reads and the Paxos prepare phase. `writes` has the writes, and follows the same rules.
 
 Reads. A quorum read asks voters for the entry's events that this node has not applied, and joins them. It then sends
-each voter the events that the voter lacked (write-back) and waits in a batch for confirmation. Every voter that was
-counted therefore has the state that the read returns.
+each voter the events that the voter lacked (write-back) and waits for confirmation, as a write does. Every voter
+that was counted therefore has the state that the read returns.
 
 Widening. At first a request goes only to as many linked voters as the level needs. Voters that were slow recently are
 chosen last. After a fifth of the timeout, or two seconds at most, the request is *widened*: it goes to all voters, and
@@ -20,8 +20,6 @@ Counting. Only responses from nodes on the current voter list are counted, and e
 identified by the authenticated name of its link. This node is included if it counts toward quorum and has the events on
 disk. If the list changes, all requests are sent again, because responses under two different lists do not form a
 majority.
-
-The module is long because reads and writes share their rules: a read ends in a batch, exactly as a write does.
 """
 
 from collections.abc import Hashable
@@ -31,40 +29,35 @@ from typing import Final
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.agreement.promises import Promises
-from crdtmesh.replication.anti_entropy.read_repair import owners_of
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import MAJORITY, Level
-from crdtmesh.replication.log.commit_barrier import OwnCopy
-from crdtmesh.replication.outputs import CommitFailed, Committed, EntryKey, LevelTimeout, ReadAt
+from crdtmesh.replication.outputs import Committed, EntryKey, LevelTimeout, ReadAt
 from crdtmesh.replication.quorum import messages as quorum_wire
 from crdtmesh.replication.quorum.ballot_selection import BallotSelection
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.request_sender import RequestSender
-from crdtmesh.replication.quorum.requests import ASK_AGAIN_NS, Batch, QuorumRead, Waiter, count
+from crdtmesh.replication.quorum.requests import (
+    WIDEN_NS_MAX,
+    WIDEN_PART,
+    Batch,
+    QuorumRead,
+    RequestNumbers,
+    Waiter,
+    count,
+)
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.quorum.voter_registrations import VoterRegistrations
 from crdtmesh.replication.quorum.voter_selection import VoterSelection
 from crdtmesh.replication.quorum.write_back import applied_at, stale_peers
+from crdtmesh.replication.quorum.writes import QuorumWrites
 from crdtmesh.replication.state.events import EntryName
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
-# A request first goes only to as many voters as its level needs. After 1/WIDEN_PART of its timeout it is *widened*:
-# sent to all voters.
-WIDEN_PART: Final = 5
-
-# Limit on the wait before a request is sent to all voters. Without it, a call with a timeout of an hour would wait 12
-# minutes for one slow voter. The value is far above an intercontinental round trip.
-WIDEN_NS_MAX: Final = 2_000_000_000
-
 # Delay before a read is repeated after the voter list has changed. It gives the change time to reach all voters (about
 # 30 ms). Until then a voter may drop the request, if it does not know the request's system.
 LIST_PROPAGATION_NS: Final = 100_000_000
-
-# Bits of the random number at which request numbers start in each process, so that late responses to requests from
-# before a restart are ignored. Only the low bits enter a request number.
-_RANDOM_BITS: Final = 58
 
 
 class Coordinator:
@@ -77,6 +70,7 @@ class Coordinator:
         rng: for the backoff under ballot contention, and for the first request number.
 
     Attributes:
+        writes: waits for the voters to confirm writes, including the write-backs of reads.
         behind_ms: for each voter, how far its wall clock was behind this node's at its last response to a read of a key
             prefix.
     """
@@ -93,53 +87,17 @@ class Coordinator:
     ) -> None:
         self._kernel = kernel
         self._registrations = registrations
-        self._configuration_id = registrations.configuration_id
         self._voters = voters
         self._recovery = recovery
         self._ballots = BallotSelection(kernel, voters, promises, rng=rng)
-        self._next = rng.getrandbits(_RANDOM_BITS)
-        # The write batches that the next flush will send. Writes share a batch if they agree in shard, in whether they
-        # name ballots (claims), and in whether these ballots are `NO_BALLOT`.
-        self._open: dict[tuple[Shard, bool, bool], Batch] = {}
-        self._batches: dict[int, Batch] = {}
+        self._numbers = RequestNumbers(registrations.configuration_id, rng)
         self._reads: dict[int, QuorumRead] = {}
         self.behind_ms: dict[str, int] = {}
         self._choice = VoterSelection(kernel, voters, recovery)
         self._sender = RequestSender(kernel)
-        # For each system that has had a request: its voters, and whether this node counted toward quorum, at the last
-        # check. `_follow_voters` compares these with the current values.
-        self._voter_views: dict[str, tuple[frozenset[str], bool]] = {}
+        self.writes: Final = QuorumWrites(kernel, voters, recovery, self._choice, self._ballots, self._numbers)
 
     # --- commands
-
-    def write(
-        self,
-        ticket: Hashable,
-        shard: Shard,
-        events: CausalContext,
-        *,
-        level: Level,
-        timeout_ns: int,
-        now_ns: int,
-        claims: tuple[quorum_wire.Claim, ...] = (),
-    ) -> None:
-        """Starts a quorum write, which completes when enough voters for the level have the events on disk.
-
-        `claims` name the ballot under which each entry was written. Voters that have promised a higher ballot do not
-        count.
-        """
-        self._watch(shard.system)
-        widen_ns = now_ns + min(timeout_ns // WIDEN_PART, WIDEN_NS_MAX)
-        has_no_ballot = bool(claims) and claims[0].ballot == NO_BALLOT
-        kind = shard, bool(claims), has_no_ballot
-        batch = self._open.get(kind)
-        if batch is None:
-            number = self._number(has_no_ballot=has_no_ballot)
-            batch = self._open[kind] = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
-        batch.events.update(events)
-        batch.claims.update(dict.fromkeys(claims))
-        self._kernel.due.add(FlushStep.COORDINATOR)
-        self._add(batch, Waiter(ticket, level, now_ns + timeout_ns, Committed(ticket), claims), widen_ns)
 
     def prepare(
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
@@ -171,9 +129,9 @@ class Coordinator:
         `ballot=NO_BALLOT` the read takes a ballot only if a voter has already promised a ballot for the entry.
         """
         has_no_ballot = ballot == NO_BALLOT
-        self._watch(key.system)
+        self._choice.track(key.system)
         read = QuorumRead(
-            self._number(has_no_ballot=has_no_ballot),
+            self._numbers.next(has_no_ballot=has_no_ballot),
             key,
             shard_number(key.key, self._kernel.systems.shards) if shard is None else shard,
             ticket=ticket,
@@ -189,45 +147,18 @@ class Coordinator:
 
     def next_number(self) -> int:
         """Returns an unused request number. It embeds the id of the current voter list, which voters check."""
-        return self._number()
+        return self._numbers.next()
 
     # --- responses from voters
-
-    def on_confirmed(self, peer: str, number: int) -> None:
-        """Handles CONFIRMED: a voter has the batch of writes with this request number on disk."""
-        self._choice.answered(peer)
-        batch = self._batches.get(number)
-        if batch is not None and peer in batch.asked:
-            batch.acks[peer] = None
-            self._complete_ready(batch)
-
-    def on_accepted(self, peer: str, accepted: quorum_wire.Accepted) -> None:
-        """Handles ACCEPTED: a voter has a batch's events on disk, and lists the writes whose ballots it refuses."""
-        self._choice.answered(peer)
-        batch = self._batches.get(accepted.number)
-        if batch is None or peer not in batch.asked or not batch.claims:
-            return
-        batch.acks[peer] = None
-        claims = list(batch.claims)
-        for index in accepted.refused:
-            if index < len(claims):
-                batch.refused.setdefault(claims[index], {})[peer] = None
-        if accepted.refused:
-            batch.widen_ns = None  # ask all voters now, because those not yet asked may still form a quorum
-            self._ask(batch)
-        self._complete_ready(batch)
 
     def on_refused(self, peer: str, refused: quorum_wire.Refused) -> None:
         """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
 
-        A batch that was written without a ballot is sent again as ACCEPT, to learn which of its entries the voter
-        refuses. In response to a read of a key prefix, the message is no refusal: it only carries the voter's wall
-        clock.
+        In response to a read of a key prefix, the message is no refusal: it only carries the voter's wall clock.
         """
         self._choice.answered(peer)
-        batch, read = self._batches.get(refused.number), self._reads.get(refused.number)
-        if batch is not None and peer in batch.asked and batch.has_no_ballot:
-            self._sender.confirm(peer, batch, is_refused=True)
+        self.writes.on_refused(peer, refused.number)
+        read = self._reads.get(refused.number)
         if read is None or peer not in read.asked:
             return
         if not read.key.type_name:
@@ -237,7 +168,7 @@ class Coordinator:
             return
         # Promises of the refused ballot do not apply to the next ballot, so the retry is a new request.
         del self._reads[read.number]
-        read.begin_again(self._number())
+        read.begin_again(self._numbers.next())
         read.refusals += 1
         is_first = read.refusals == 1
         read.ballot = self._ballots.above(read.key, refused.ballot, is_asked=is_first)
@@ -247,14 +178,6 @@ class Coordinator:
         else:
             read.resume_ns = 0
             self._at(0, read.number)
-
-    def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
-        """Handles LACKS: a voter cannot confirm a write because it lacks events, so sends it the changed entries."""
-        self._choice.answered(peer)
-        batch = self._batches.get(lacks.number)
-        if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
-            missing = batch.events.difference(lacks.applied)
-            self._sender.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
 
     def on_has(self, peer: str, shard: Shard, has: quorum_wire.Has) -> None:
         """Handles HAS, the end of a voter's response to a quorum read: records which events the voter has applied.
@@ -268,158 +191,51 @@ class Coordinator:
         read.responses[peer] = has.applied
         self._check_responses(read)
 
-    # --- the disk and the peers
-
-    def own_committed(self, number: int) -> None:
-        """Records that the batch of quorum writes with this request number is on this node's disk."""
-        batch = self._batches.get(number)
-        if batch is not None:
-            batch.is_own_done = True
-            self._ballots.apply_own_promises(batch)
-            self._complete_ready(batch)
-
-    def own_failed(self, number: int, reason: str) -> None:
-        """Fails all calls of a batch of quorum writes, because it could not be written to this node's disk."""
-        batch = self._batches.pop(number, None)
-        for waiter in batch.waiters if batch is not None else ():
-            self._kernel.answer(CommitFailed(waiter.ticket, reason))
+    # --- peers
 
     def peer_up(self, peer: str) -> None:
         """Handles a new link: sends out the open requests that still need more voters."""
-        for batch in self._batches.values():
-            self._ask(batch)
+        self.writes.peer_up()
         for read in self._reads.values():
             self._ask_for_entry(read)
 
     def peer_down(self, peer: str) -> None:
         """Sends a lost peer's open requests to other voters. Responses that the peer has already sent still count."""
         self._choice.answered(peer)
-        for batch in self._batches.values():
-            batch.asked.pop(peer, None)
-            self._ask(batch)
+        self.writes.peer_down(peer)
         for read in self._reads.values():
             read.asked.pop(peer, None)
             self._ask_for_entry(read)
 
     # --- driving the core
 
-    def end_claims(self) -> None:
-        """Ends all writes under a ballot with `LevelTimeout`, because this node is leaving its mesh."""
-        batches = (*self._open.values(), *self._batches.values())
-        self._open = {kind: batch for kind, batch in self._open.items() if not batch.claims}
-        self._batches = {number: batch for number, batch in self._batches.items() if not batch.claims}
-        for waiter in (waiter for batch in batches if batch.claims for waiter in batch.waiters):
-            self._kernel.answer(LevelTimeout(waiter.ticket, 0, 1))
-
     def follow(self) -> None:
         """Restarts all open requests if the voter list has changed. Complexity: O(1) if it has not."""
-        if self._configuration_id == self._registrations.configuration_id:
+        if self._numbers.configuration_id == self._registrations.configuration_id:
             return
-        self._configuration_id = self._registrations.configuration_id
-        for batch in self._open.values():
-            batch.number = self._number(has_no_ballot=batch.has_no_ballot)
-            self._at(batch.widen_ns or 0, batch.number)
-        batches, self._batches = self._batches, {}
-        for batch in batches.values():
-            batch.begin_again(self._number(has_no_ballot=batch.has_no_ballot))
-            self._begin(batch)
+        self._numbers.configuration_id = self._registrations.configuration_id
+        self.writes.begin_again()
         reads, self._reads = self._reads, {}
         for read in reads.values():
-            read.begin_again(self._number(has_no_ballot=read.ballot is None and read.has_no_ballot))
+            read.begin_again(self._numbers.next(has_no_ballot=read.ballot is None and read.has_no_ballot))
             read.wait(LIST_PROPAGATION_NS, now_ns=self._kernel.now_ns)
             self._register(read)
             self._ask_for_entry(read)
 
     def flush(self) -> None:
         """Sends the quorum writes collected since the last call, and recounts responses if the voters have changed."""
-        if self._open:
-            fresh, self._open = self._open, {}
-            for batch in fresh.values():
-                self._begin(batch)
-        if self._batches or self._reads:
+        if self.writes.flush() or self._reads:
             self._follow_voters()
 
     def on_due(self, number: int, *, now_ns: int) -> None:
         """Handles a request's timer: sends the request to all voters or again, and times out overdue calls."""
-        batch, read = self._batches.get(number), self._reads.get(number)
-        if batch is not None:
-            self._tick_batch(batch, now_ns)
-            if batch.waiters:
-                self._at(batch.due_ns, number)
-        elif read is not None:
+        read = self._reads.get(number)
+        if read is None:
+            self.writes.on_due(number, now_ns)
+        else:
             self._tick_read(read, now_ns)
             if number in self._reads:
                 self._at(read.due_ns, number)
-
-    # --- batches
-
-    def _add(self, batch: Batch, waiter: Waiter, widen_ns: int) -> None:
-        batch.waiters.append(waiter)
-        batch.widen_ns = min(batch.widen_ns or widen_ns, widen_ns)
-        self._at(widen_ns, batch.number)
-        self._at(waiter.deadline_ns, batch.number)
-
-    def _begin(self, batch: Batch) -> None:
-        self._batches[batch.number] = batch
-        # Arm the timer, because the batch may have a new number, or its timer may have fired before it was registered.
-        self._at(batch.due_ns, batch.number)
-        self._ask(batch)
-        if batch.is_own_done or self._kernel.is_settled:
-            # A batch that is restarted under a new voter list comes here again. This node's own promises are then
-            # checked again, because it may have promised a higher ballot meanwhile.
-            self.own_committed(batch.number)
-        else:
-            self._kernel.wait(OwnCopy(batch.number))
-
-    def _ask(self, batch: Batch) -> None:
-        """Asks as many more voters to confirm a batch of writes as its level needs, or all voters after `widen_ns`."""
-        is_wide = batch.widen_ns is None
-        peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
-        for peer in peers:
-            self._sender.confirm(peer, batch)
-
-    def _complete_ready(self, batch: Batch) -> None:
-        """Completes the calls that enough voters have confirmed, and fails those that a higher ballot has preempted.
-
-        No call completes before the events are on this node's disk, because its result may depend on local state that
-        is not stored yet.
-        """
-        if not batch.is_own_done:
-            return
-        voters = self._voters.of(batch.shard.system)
-        acks = batch.counted(voters, own_counts=self._recovery.counts(batch.shard.system))
-        waiting = []
-        for waiter in batch.waiters:
-            needs, refusals = needed_of(waiter.level, voters, self._kernel), batch.refusals(waiter.claims, voters)
-            if acks - refusals >= needs:
-                self._kernel.answer(waiter.event)
-            elif refusals and len(voters) - refusals - batch.unreachable(voters, self._kernel) < needs:
-                self._kernel.answer(LevelTimeout(waiter.ticket, acks - refusals, needs, is_preempted=True))
-            else:
-                waiting.append(waiter)
-        batch.waiters = waiting
-        if not waiting:
-            self._batches.pop(batch.number, None)
-            self._kernel.timers.cancel((Timer.LEVEL, batch.number))
-
-    def _tick_batch(self, batch: Batch, now_ns: int) -> None:
-        if (batch.again_ns if batch.widen_ns is None else batch.widen_ns) <= now_ns:
-            batch.widen_ns, batch.again_ns = None, now_ns + ASK_AGAIN_NS
-            late = [peer for peer in batch.asked if peer not in batch.acks]
-            self._choice.late(late)
-            for peer in late:
-                self._sender.confirm(peer, batch)
-            self._ask(batch)
-        if batch.refused:
-            self._complete_ready(batch)
-        voters = self._voters.of(batch.shard.system)
-        acks = batch.counted(voters, own_counts=self._recovery.counts(batch.shard.system))
-        for waiter in [waiter for waiter in batch.waiters if waiter.deadline_ns <= now_ns]:
-            batch.waiters.remove(waiter)
-            counted = acks - batch.refusals(waiter.claims, voters)
-            self._kernel.answer(LevelTimeout(waiter.ticket, counted, needed_of(waiter.level, voters, self._kernel)))
-        if not batch.waiters:
-            self._batches.pop(batch.number, None)
 
     # --- quorum reads
 
@@ -475,7 +291,7 @@ class Coordinator:
             self._kernel.answer(event)
             return
         widen_ns = min(read.again_ns, read.deadline_ns)
-        number = self._number(has_no_ballot=read.has_no_ballot)
+        number = self._numbers.next(has_no_ballot=read.has_no_ballot)
         batch = Batch(number, shard, CausalContext(shard.table), widen_ns=widen_ns)
         claims = (quorum_wire.Claim(EntryName(*key[1:]), NO_BALLOT),) if read.has_no_ballot else ()
         batch.claims.update(dict.fromkeys(claims))
@@ -483,11 +299,11 @@ class Coordinator:
         for events, _ in stale.values():
             batch.events.update(events)
         batch.acks = {peer: None for peer in read.responses if peer not in stale}
-        self._add(batch, Waiter(read.ticket, read.level, read.deadline_ns, event, claims), widen_ns)
+        self.writes.add(batch, Waiter(read.ticket, read.level, read.deadline_ns, event, claims), widen_ns)
         for peer, (_, numbers) in stale.items():
             self._sender.send_entries(peer, shard, applied_at(read, peer, shard), numbers)
             self._sender.confirm(peer, batch)
-        self._begin(batch)
+        self.writes.begin(batch)
 
     def _resume(self, read: QuorumRead, now_ns: int) -> None:
         """Backs off for a random time after a repeated refusal, then retries with a higher ballot."""
@@ -520,27 +336,11 @@ class Coordinator:
 
     def _follow_voters(self) -> None:
         """Recounts and resends open requests if the voters, or whether this node counts toward quorum, changed."""
-        has_changed = False
-        for system, before in self._voter_views.items():
-            now = self._voters.of(system), self._recovery.counts(system)
-            if now != before:
-                self._voter_views[system] = now
-                has_changed = True
-        if has_changed:
-            for batch in list(self._batches.values()):
-                self._ask(batch)
-                self._complete_ready(batch)
+        if self._choice.have_voters_changed():
+            self.writes.recount()
             for read in list(self._reads.values()):
                 self._ask_for_entry(read)
                 self._check_responses(read)
-
-    def _watch(self, system: str) -> None:
-        if system not in self._voter_views:
-            self._voter_views[system] = self._voters.of(system), self._recovery.counts(system)
-
-    def _number(self, *, has_no_ballot: bool = False) -> int:
-        self._next += 1
-        return quorum_wire.request_number(self._configuration_id, self._next, has_no_ballot=has_no_ballot)
 
     def _at(self, due_ns: int, number: int) -> None:
         self._kernel.timers.arm_by((Timer.LEVEL, number), due_ns)

@@ -116,7 +116,9 @@ class Quorum:
             bounds = [replica << DOT_BITS | run.first, (replica << DOT_BITS | run.last) + 1]
             events = CausalContext.of_bounds(shard.table, bounds)
         claims = tuple(quorum_wire.Claim(EntryName(*key[1:]), ballot) for key, ballot in ballots.items())
-        self.coordinator.write(ticket, shard, events, level=level, timeout_ns=timeout_ns, now_ns=now_ns, claims=claims)
+        self.coordinator.writes.write(
+            ticket, shard, events, level=level, timeout_ns=timeout_ns, now_ns=now_ns, claims=claims
+        )
 
     def prepare(
         self, ticket: Hashable, key: EntryKey, ballot: Ballot | None, *, above: Ballot, timeout_ns: int, now_ns: int
@@ -183,9 +185,9 @@ class Quorum:
             read = ticket.read
             self._kernel.answer(read if error is None else CommitFailed(read.ticket, error))
         elif error is None:
-            self.coordinator.own_committed(ticket.number)
+            self.coordinator.writes.own_committed(ticket.number)
         else:
-            self.coordinator.own_failed(ticket.number, error)
+            self.coordinator.writes.own_failed(ticket.number, error)
 
     # --- peers
 
@@ -216,7 +218,7 @@ class Quorum:
 
     def on_lacks(self, source: str, lacks: quorum_wire.Lacks, system: System, _: wire.Frame) -> None:
         """Handles LACKS: a voter lacks some of the events that it was asked to confirm."""
-        self.coordinator.on_lacks(source, self._shard_of(lacks, system), lacks)
+        self.coordinator.writes.on_lacks(source, self._shard_of(lacks, system), lacks)
 
     def on_has(self, source: str, has: quorum_wire.Has, system: System, _: wire.Frame) -> None:
         """Handles HAS: a voter has sent its state of an entry."""

@@ -1,6 +1,7 @@
 """State of the coordinator's open requests: write batches, quorum reads, and the calls that wait for them."""
 
 from collections.abc import Hashable, Iterable
+from random import Random
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
@@ -8,14 +9,43 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.levels import Level
 from crdtmesh.replication.outputs import Committed, EntryKey, ReadAt
-from crdtmesh.replication.quorum.messages import Claim
+from crdtmesh.replication.quorum.messages import Claim, request_number
 from crdtmesh.replication.state.shard import Shard
+
+# A request first goes only to as many voters as its level needs. After 1/WIDEN_PART of its timeout it is *widened*:
+# sent to all voters.
+WIDEN_PART: Final = 5
+
+# Limit on the wait before a request is sent to all voters. Without it, a call with a timeout of an hour would wait 12
+# minutes for one slow voter. The value is far above an intercontinental round trip.
+WIDEN_NS_MAX: Final = 2_000_000_000
+
+# Bits of the random number at which request numbers start in each process, so that late responses to requests from
+# before a restart are ignored. Only the low bits enter a request number.
+_RANDOM_BITS: Final = 58
 
 ASK_AGAIN_NS: Final = 10_000_000_000
 """Interval at which a quorum write is sent again to the voters that have not responded.
 
 Without it, lost requests would make the write wait until its deadline, which is ten minutes for a durable call.
 """
+
+
+class RequestNumbers:
+    """Issues the numbers that match the voters' responses to this node's requests.
+
+    Attributes:
+        configuration_id: the hash of the voter list. It is embedded in each number, so that voters can check it.
+    """
+
+    def __init__(self, configuration_id: int, rng: Random) -> None:
+        self.configuration_id = configuration_id
+        self._counter = rng.getrandbits(_RANDOM_BITS)
+
+    def next(self, *, has_no_ballot: bool = False) -> int:
+        """Returns an unused number. With `has_no_ballot`, a voter that has promised a ballot refuses the request."""
+        self._counter += 1
+        return request_number(self.configuration_id, self._counter, has_no_ballot=has_no_ballot)
 
 
 class Waiter(NamedTuple):

@@ -1,4 +1,4 @@
-"""Chooses the voters to which a coordinator sends a request first."""
+"""Chooses the voters to which a coordinator sends a request first, and detects when the voters change."""
 
 from collections.abc import Iterable, Sequence
 
@@ -17,6 +17,24 @@ class VoterSelection:
         self._recovery = recovery
         # The peers that failed to respond to a request in time, and have not responded since. They are asked last.
         self._slow: dict[str, None] = {}
+        # For each system that has had a request: its voters, and whether this node counted toward quorum, at the last
+        # check.
+        self._tracked: dict[str, tuple[frozenset[str], bool]] = {}
+
+    def track(self, system: str) -> None:
+        """Includes a system in the checks of `have_voters_changed`."""
+        if system not in self._tracked:
+            self._tracked[system] = self._voters.of(system), self._recovery.counts(system)
+
+    def have_voters_changed(self) -> bool:
+        """Returns True if a tracked system's voters, or whether this node counts, changed since the last call."""
+        has_changed = False
+        for system, before in self._tracked.items():
+            now = self._voters.of(system), self._recovery.counts(system)
+            if now != before:
+                self._tracked[system] = now
+                has_changed = True
+        return has_changed
 
     def answered(self, peer: str) -> None:
         """Stops treating a peer as slow, because it has responded or its link is down."""
