@@ -13,6 +13,7 @@ from crdtmesh.replication.watch.watches import Watches, WatchOptions, WatchTicke
 from tests.unit.crdtmesh.replication.mesh import Mesh
 
 ALL = Selection(system="shop")
+SETTINGS = EntryKey("shop", "settings", "LWWMap")
 
 
 @dataclass
@@ -154,3 +155,12 @@ class Desk:
             elif isinstance(event, CommitFailed) and isinstance(event.ticket, WatchTicket):
                 self.watches.commit_failed(event.ticket, event.reason)
         self.ready += self.watches.take_ready()
+
+
+def one(key: EntryKey) -> Selection:
+    """Selects a single entry."""
+    return Selection(system=key.system, key=key.key, type_name=key.type_name)
+
+
+def put(key: str, value: object) -> Operation:
+    return Operation("put", (key, value))

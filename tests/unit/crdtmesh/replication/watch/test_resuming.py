@@ -4,22 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.watch.subscription import KEPT_BATCHES_MAX, Selection, SnapshotReason
+from crdtmesh.replication.watch.subscription import KEPT_BATCHES_MAX, SnapshotReason
 from crdtmesh.replication.watch.watches import WatchOptions, WatchRefused
 from tests.unit.crdtmesh.replication.mesh import STOCK, increment
-from tests.unit.crdtmesh.replication.watchers import Desk, Reader
-
-SETTINGS = EntryKey("shop", "settings", "LWWMap")
-
-
-def one(key: EntryKey) -> Selection:
-    return Selection(system=key.system, key=key.key, type_name=key.type_name)
-
-
-def put(key: str, value: object) -> Operation:
-    return Operation("put", (key, value))
+from tests.unit.crdtmesh.replication.watchers import Desk, Reader, one
 
 
 def test_reconnecting_reader_resumes_where_it_stopped() -> None:
