@@ -1,10 +1,10 @@
-"""Replica: the replication core of one node, with all its shards, one hybrid clock and one commit barrier.
+"""Replica: the facade of one node's replication, a state machine that holds all shards of the node.
 
-It does no I/O; its driver supplies time, entropy and the disk. This module has the commands, the methods that drive
-every core (`receive`, `tick`, `next_deadline_ns`, `take_outgoing`, `take_events`), and the dispatch tables that connect
-the components. `kernel` holds their shared state, `receiver` decodes peer messages, `exchange` keeps replicas
-converged, `event_writer` logs and pushes events, and `quorum` implements consistency levels. The module is long because
-it has a method for every request that a driver can make.
+It does no I/O. Its driver (the engine or the simulator) supplies time, randomness, links and the disk. This module has
+the commands, the methods that drive the state machine (`receive`, `tick`, `next_deadline_ns`, `take_outgoing`,
+`take_events`), and the dispatch tables that connect the components. `kernel` holds their shared state, `receiver`
+decodes peer messages, `exchange` keeps replicas converged, `event_writer` logs and pushes events, and `quorum`
+implements consistency levels. The module is long because it has a method for every request that a driver can make.
 """
 
 import random
@@ -82,7 +82,7 @@ class Replica:
         wall_ms: wall clock, milliseconds since 1970.
 
     Attributes:
-        bootstrap: bootstraps a mesh with this node as its first voter, or lets the node join another mesh.
+        bootstrap: forms a new mesh with this node as its first voter, or lets the node join another mesh.
         lease: says whether this node's state is current enough to run durable calls and jobs, and provides the median
             of the voters' clocks.
         recent: the in-memory change history of all entries; see `changes`.
@@ -183,12 +183,12 @@ class Replica:
         self._removal.tick(self._kernel.wall_ms)
 
     def persisted(self, seq: int, *, now_ns: int) -> bool:
-        """Records that the `Persist` requests up to `seq` are on disk. Returns True if there is output to take."""
+        """Records that the disk writes (`Persist`) up to `seq` are done. Returns True if there is output to take."""
         self._kernel.now_ns = now_ns
         return self._kernel.persisted(seq) or self._event_writer.checkpoints.is_running
 
     def persist_failed(self, seq: int, reason: str) -> None:
-        """Records that the `Persist` request `seq` and all later requests are lost. The replica becomes read-only."""
+        """Records that the disk write (`Persist`) `seq` and all later writes failed. The replica becomes read-only."""
         self._event_writer.drop_unsent()
         self._kernel.persist_failed(reason)
 
@@ -227,9 +227,9 @@ class Replica:
         self._kernel.outbox.refused(peer)
 
     def worked(self, work: OffloadedWork, *, now_ns: int, wall_ms: int) -> None:
-        """Applies the result of an `OffloadedWork` after its `work` has finished.
+        """Applies the result of a task that a worker thread has finished.
 
-        A read-only replica drops the result if the work `changes_state`.
+        A read-only replica drops the result if it would change state.
         """
         kernel = self._kernel
         if kernel.read_only_reason is None or not work.changes_state():
@@ -254,8 +254,9 @@ class Replica:
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
         """Applies an update as one atomic event, and replicates it to all peers.
 
-        Companion entries beyond COMPANIONS_PER_EVENT_MAX follow in further events. If a bounded counter has too few
-        rights, `RightsWanted` is emitted before the error is raised.
+        If the update has more than COMPANIONS_PER_EVENT_MAX companions (hidden entries such as outbox calls), the rest
+        follow in further events. If this node holds too small a share of a bounded counter, `RightsWanted` is emitted
+        before the error is raised.
 
         Args:
             update: the update. If an actor's turn holds a snapshot of an entry, that snapshot must be the update's
@@ -302,7 +303,7 @@ class Replica:
     def snapshot(self, key: EntryKey, *, is_linearizable: bool = False) -> Snapshot:
         """Opens a stable view of an entry for an actor's turn. A missing entry is created empty, without an event.
 
-        An expired entry is removed first. With `is_linearizable`, it stays until it is overwritten instead.
+        An expired entry is removed first, unless `is_linearizable` is set: it then stays until it is overwritten.
 
         Raises:
             UnknownType, LimitExceeded, SnapshotInUse: nothing was changed.
@@ -322,13 +323,13 @@ class Replica:
         return self._expiry.of(key)
 
     def explain(self, key: EntryKey) -> Explanation:
-        """Returns a diagnostic description of an entry. Wait for `barrier` before revealing it."""
+        """Returns an entry's report for `crdtmesh state explain`. Show it only once it is on disk (`barrier`)."""
         captured = self.capture(key)
         captured.work()
         return captured.found
 
     def capture(self, key: EntryKey) -> EntryCapture:
-        """Copies an entry, so that a worker thread can compute its diagnostic description (see `explain`)."""
+        """Copies an entry, so that a worker thread can compute its report for `crdtmesh state explain`."""
         return EntryCapture(self._systems, key)
 
     def explain_at(self, peer: str, key: EntryKey, *, ticket: Hashable, timeout_ns: int, now_ns: int) -> None:
@@ -341,16 +342,16 @@ class Replica:
         self._explainer.ask(ticket, peer, key, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def retire(self) -> None:
-        """Prepares for shutdown: stops delaying pushes, and stops responding to EXPLAIN requests.
+        """Prepares for shutdown: stops delaying pushes, and ignores peers' requests for diagnostics (EXPLAIN).
 
-        A stopping node gives its share of each bounded counter to a peer that responds to EXPLAIN. Staying silent keeps
-        other stopping nodes from choosing this node.
+        A stopping node uses EXPLAIN to find a live peer, to which it gives its share of each bounded counter. Staying
+        silent keeps other stopping nodes from choosing this node.
         """
         self._explainer.is_silent = True
         self._event_writer.hurry()
 
     def barrier(self, ticket: Hashable | None) -> None:
-        """Emits `Committed(ticket)` once all events that are visible now are on disk, which may be immediately.
+        """Emits `Committed(ticket)` once all events applied so far are on disk, which may be immediately.
 
         Events whose durability rule is not `sync` are not awaited. If the disk fails, `CommitFailed` follows instead.
         """
@@ -363,7 +364,7 @@ class Replica:
 
     @property
     def is_settled(self) -> bool:
-        """Whether all visible events are on disk, except for those whose durability rule lets them wait."""
+        """Whether all applied events are on disk, except for events whose durability rule allows a later write."""
         return self._kernel.is_settled
 
     @property
@@ -394,8 +395,8 @@ class Replica:
         Args:
             ticket: returned in that event.
             key: the entry that was updated.
-            run: the `event` of the `UpdateResult`. None if the update had no effect; the voters must then have the
-                state that the update saw.
+            run: the update's dot range (`UpdateResult.event`). None if the update had no effect; the voters must then
+                have the state that the update saw.
             level: the consistency level. `local` is equivalent to `barrier`.
             timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
@@ -428,7 +429,7 @@ class Replica:
             key: the entry. Its name must already have been validated.
             ballot: a ballot that was promised earlier, or NO_BALLOT to choose a new ballot. If None, a ballot is used
                 only if a voter has already promised one.
-            above: the ballot of the current value.
+            above: the ballot under which the entry's current value was written. A new ballot is chosen above it.
             ticket: returned in that event.
             timeout_ns: limit for the whole operation, counted from now.
             now_ns: monotonic time.
@@ -477,14 +478,16 @@ class Replica:
     def token(self, key: EntryKey) -> bytes:
         """Returns a session token, which lists the events applied so far in a key's shard.
 
-        Any node can wait for these events with `await_token`. Wait for `barrier` before revealing the token.
+        Any node can wait for these events with `await_token`. Hand the token out only once they are on disk
+        (`barrier`).
         """
         return self._tokens.make(key.system, self.shard_of(key))
 
     def session_token(self, key: EntryKey) -> str:
         """Returns a session token (see `token`) as text for clients, in the format SHARD-DISK.TOKEN.
 
-        A client needs to keep only the newest token for each SHARD-DISK prefix.
+        SHARD is the key's shard, and DISK identifies this node's disk. A client needs to keep only the newest token for
+        each SHARD-DISK prefix.
         """
         return self._tokens.text(self.shard_of(key), self.token(key))
 
@@ -523,7 +526,7 @@ class Replica:
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def reconcile(self) -> None:
-        """Restarts catch-up (`quorum.recovery`). This node does not count toward quorums until it has caught up."""
+        """Makes this node catch up with its peers again. It does not count toward quorums until it has done so."""
         self._quorum.recovery.begin_again()
 
     @property
@@ -563,10 +566,10 @@ class Replica:
 
     @property
     def drifting(self) -> frozenset[str]:
-        """Linked peers whose latest stamp is further ahead of this node's clock than `drift_max_ms`."""
+        """Linked peers whose latest timestamp is further ahead of this node's clock than `drift_max_ms`."""
         return self._kernel.drifting()
 
-    # --- reads; wait for `barrier` before revealing their results
+    # --- reads; their results may be shown to a client only once they are on disk (`barrier`)
 
     @property
     def replica_id(self) -> bytes:
@@ -594,12 +597,15 @@ class Replica:
         return None if entry is None or entry.is_bottom else entry
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
-        """Returns True if an update with this operation id would be a duplicate; see `operation_ids.is_repeated`."""
+        """Returns True if an update of the entry with this operation id was applied, and the id has not expired.
+
+        Writes of an opaque state do not count, because they may have lost to a concurrent write.
+        """
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
     def answer_to(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> operation_ids.Answer:
-        """Returns the reply that is stored for an operation id, or NO_ANSWER."""
+        """Returns the reply that is stored for a retry with this operation id, or NO_ANSWER."""
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.answer_to(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
 
@@ -632,18 +638,18 @@ class Replica:
         return self._systems.keys(system, prefix, type_name)
 
     def keys_up_to(self, most: int, system: str, prefix: str = "", type_name: str = "") -> list[EntryKey] | None:
-        """Returns `keys` as a list that includes empty entries, or None if there are more than `most`.
+        """Returns the sorted keys with a prefix, or None if there are more than `most`.
 
-        Complexity: O(keys), about ten times faster than `keys`.
+        Unlike `keys`, it includes empty entries, which makes it about ten times faster.
         """
         return self._systems.keys_up_to(most, system, prefix, type_name)
 
     def kept_calls(self) -> Iterator[EntryKey]:
-        """Yields the keys of all outbox calls (`state.durable_calls`), including cleared calls. Decodes no entries."""
+        """Yields the keys of the entries that hold outbox calls, including emptied entries. Decodes no entries."""
         return self.marked(CALL_TYPE, CALLS_MARK)
 
     def dead_letter_keys(self) -> Iterator[EntryKey]:
-        """Yields the keys of all dead letters, including cleared dead letters. Decodes no entries."""
+        """Yields the keys of the entries that hold dead letters, including emptied entries. Decodes no entries."""
         return self.marked(CALL_TYPE, DEAD_LETTER_MARK)
 
     def message_blocks(self) -> Iterator[EntryKey]:
@@ -712,7 +718,7 @@ class Replica:
     # --- driving the core
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
-        """Does the work that is due."""
+        """Runs the timers, removals of expired entries and maintenance tasks that are due."""
         kernel = self._kernel
         kernel.now_ns = kernel.tick_ns = now_ns
         kernel.wall_ms = wall_ms

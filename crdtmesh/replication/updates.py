@@ -1,7 +1,7 @@
 """Local updates: validates each update, adds its hidden companion entries, and applies it as one event.
 
-The companion entries that this module adds hold operation ids (`operation_ids`) and expiry times (`expiry`). `Replica`
-calls this module.
+A companion entry stores data about another entry. This module adds the companions that hold operation ids
+(`operation_ids`) and expiry times (`expiry`). `Replica` calls this module.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
@@ -47,7 +47,7 @@ class Updates:
         self._systems: Final = kernel.systems
         self._event_writer: Final = event_writer
         self._expiry: Final = expiry
-        # Whether the current update created its system.
+        # Whether the current update created its system (namespace), which is dropped again if nothing gets written.
         self._is_system_new = False
         # Entries that the current update has grown past the soft size limit. Each causes an alarm once it is applied.
         self._outgrown: list[Entry] = []
@@ -139,7 +139,7 @@ class Updates:
         return UpdateResult(run, _touched(changes, entry), entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Applies an update whose `companions` (such as outbox calls) do not fit in one event, as several events."""
+        """Applies an update as several events, because it has too many hidden entries (outbox calls) for one."""
         require_size(update)
         companions, most = update.companions, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.with_companions(companions[:most]), ticket=None, wall_ms=wall_ms)
@@ -155,7 +155,8 @@ class Updates:
     def _apply_all(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
         """Applies an update in the general case: several entries of one shard, operation ids, ttls, outbox calls.
 
-        A batch (`Update.is_batch`) that repeats an operation id changes nothing.
+        An update that repeats an operation id changes nothing, unless its caller checks for duplicates itself (see
+        `Update.is_batch`).
         """
         prepared = self._prepare(update, wall_ms)
         if prepared is None:
@@ -179,7 +180,7 @@ class Updates:
         self._outgrown.clear()
 
     def begin_offloaded(self, update: Update, *, wall_ms: int) -> OffloadedUpdate | None:
-        """Creates the `OffloadedUpdate` for an update. It becomes `update.precomputed` after it has run in a thread.
+        """Returns a task that computes a large update in a worker thread, so that `apply` only has to join the result.
 
         Removes the update's expired entries, and creates its missing entries empty.
 
@@ -346,7 +347,7 @@ class Updates:
     # --- internals
 
     def _ttl_of(self, key: EntryKey, ttl_ms: int | None) -> int | None:
-        """Returns the ttl that an update sets, or None if the update leaves the entry's expiry unchanged."""
+        """Returns the ttl to set: the caller's, or else that of a ttl rule. None leaves the expiry unchanged."""
         if ttl_ms is None:
             return self._expiry.rule_ms(key)
         checked = checked_ttl(key, ttl_ms)
@@ -398,6 +399,9 @@ class Updates:
         made: Sequence[Entry] = (),
     ) -> tuple[EventRun | None, list[Change]]:
         """Applies operations on several entries as one event, and drops the new entries (`made`) that stayed empty.
+
+        Returns:
+            The event's dot range, or None if nothing had an effect; and the entries that changed.
 
         Raises:
             InvalidOperation: an operation is invalid for its entry; nothing was changed.

@@ -3,11 +3,11 @@
     row key                              row
     "C"                                  upper bound of the hybrid clock
     "b" hash of an entry's key           the highest ballot that was promised for the entry
-    "R"                                  peers: see `PeersRow`
+    "R"                                  whether this node has caught up, and possible voters; see `PeersRow`
     "c"                                  empty; marks a store with outbox calls, which older versions would drop
     "e" shards system shard number       an entry: key, type, dot store
     "p" shards system shard number dot   a large update of a Yjs document, see `large_pieces`
-    "i" shards system shard count        dot ranges indexed between two checkpoints, and multi-key events
+    "i" shards system shard count        part of the index from dots to entries, and multi-key events
     "s" shards system shard              the shard's applied, known and trimmed dots
 
 `shards` is the number of shards per system. A checkpoint starts when the log is large enough:
@@ -57,7 +57,7 @@ SHARD_KIND: Final = b"s"
 # may be working on them.
 _REPACKED_BYTES_MAX: Final = 4_096
 
-# Dot ranges per index row. At about 6 bytes each, a row is at most about 400 kB.
+# Dot ranges per row of the dot-to-entry index. At about 6 bytes each, a row is at most about 400 kB.
 _INDEX_ROW_RUNS: Final = 65_536
 
 
@@ -93,14 +93,14 @@ class PeersRow(NamedTuple):
 # it a second time would be slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# Weights that approximate a log row's replay time (`counted_bytes`): each event counts as at most _EVENT_BYTES, but a
-# row counts as at least 1/_LENGTH_PART of its size.
+# A checkpoint starts when the log would take too long to replay. For that estimate (`counted_bytes`), each event counts
+# as at most _EVENT_BYTES, but a log row counts as at least 1/_LENGTH_PART of its size.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 
 
 class _Mark(NamedTuple):
-    """The state of a shard at the start of a checkpoint."""
+    """A shard at the start of a checkpoint: its sets of dots, and its counts of multi-key events and index trims."""
 
     shard: Shard
     applied: CausalContext
@@ -226,7 +226,7 @@ class Checkpoints:
         self._marks = []
 
     def _is_covered(self, mark: _Mark) -> bool:
-        """Returns True if a shard's contexts and index on disk are current, as they are for an idle shard."""
+        """Returns True if a shard's sets of dots and its index on disk are current, as for an idle shard."""
         if mark.trims != mark.shard.trims:
             return False
         return self._written.get((mark.shard.system, mark.shard.number)) == mark[1:]
@@ -319,7 +319,7 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
 
 
 def _offload_row(shard: Shard, number: int) -> OffloadedRow | None:
-    """Queues a large entry for encoding in a thread, marks it clean, and returns the pending row; else None."""
+    """Queues a large entry for encoding in a thread, marks it clean, and returns the task. None if not queued."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
     row = None if entry is None else shard.offloaded_rows.ask(entry, shard.table)
     if row is not None:

@@ -92,7 +92,7 @@ class RowLoader:
         self._entries: EntryTable | None = None
 
     def load_next(self, rows: StateRows) -> bool:
-        """Fast path: loads rows in bulk if they are all entries of the previous entry's shard. Returns False if not.
+        """Loads rows in bulk if all are entries of the same shard as the last loaded entry. Returns False if not.
 
         Raises:
             CorruptRecord: a row does not start like an entry, or two rows have the same name.

@@ -3,13 +3,13 @@
 This module has the reads and the Paxos prepare phase. `writes` has the writes, and follows the same rules.
 
 Reads. A quorum read asks voters for the entry's events that this node has not applied, and joins them. It then sends
-each voter the events that the voter lacked (write-back) and waits for confirmation, as a write does. Every voter
-that was counted therefore has the state that the read returns.
+each voter the events that the voter lacked (write-back) and waits for confirmation, as a write does. Every voter that
+was counted therefore has the state that the read returns.
 
 Widening. At first a request goes only to as many linked voters as the level needs. Voters that were slow recently are
 chosen last. After a fifth of the timeout, or two seconds at most, the request is *widened*: it goes to all voters, and
-is repeated until they respond. A widened write is marked urgent. A voter that lacks the events of an urgent write says
-so, and the coordinator sends it the entries. A read is repeated at doubling intervals.
+is repeated until they respond. A voter that lacks the events of a widened write reports that, and the coordinator sends
+it the entries. A read is repeated at doubling intervals.
 
 Ballots. A write under a ballot carries a *claim* for each entry: the entry's name and the ballot. A voter accepts the
 claim unless it has promised a higher ballot. `prepare` asks a majority to promise a ballot. After the first refusal it
@@ -71,8 +71,8 @@ class Coordinator:
 
     Attributes:
         writes: waits for the voters to confirm writes, including the write-backs of reads.
-        behind_ms: for each voter, how far its wall clock was behind this node's at its last response to a read of a key
-            prefix.
+        behind_ms: for each voter, how far its wall clock was behind this node's. Voters report their clocks when they
+            respond to a read of a key prefix.
     """
 
     def __init__(
@@ -146,7 +146,7 @@ class Coordinator:
         self._check_responses(read)
 
     def next_number(self) -> int:
-        """Returns an unused request number. It embeds the id of the current voter list, which voters check."""
+        """Returns an unused request number. It embeds the hash of the current voter list, which voters check."""
         return self._numbers.next()
 
     # --- responses from voters
@@ -241,7 +241,7 @@ class Coordinator:
 
     def _register(self, read: QuorumRead) -> None:
         self._reads[read.number] = read
-        # the voters may have changed while no request was open, so have the next flush check
+        # The voters may have changed while no request was open, so the next flush must check them.
         self._kernel.due.add(FlushStep.COORDINATOR)
         self._at(read.due_ns, read.number)
 
@@ -258,7 +258,7 @@ class Coordinator:
     def _check_responses(self, read: QuorumRead) -> None:
         """Moves a read to its next phase once enough voters have sent their states.
 
-        A plain read then repairs the stale voters (write-back). A Paxos prepare is complete.
+        A read without a ballot then repairs the stale voters (write-back). A Paxos prepare is complete.
         """
         if read.resume_ns is not None:
             return
@@ -270,7 +270,7 @@ class Coordinator:
             if read.ballot is None:
                 self._write_back(read)
                 return
-            # A prepare needs no write-back, because the activation writes the value again under its ballot. The result
+            # A prepare needs no write-back, because its caller writes the value again under the new ballot. The result
             # waits until this node's own promise is on disk.
             self._kernel.answer_settled(ReadAt(read.ticket, False, None, 0, read.ballot))
 

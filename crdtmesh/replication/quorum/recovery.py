@@ -55,8 +55,8 @@ from crdtmesh.replication.updates import Updates
 # each other's registration forever.
 REGISTRATIONS_MAX: Final = 64
 
-# Flipped in the request number of `UnknownVoters`, so that it differs from the numbers of `Recovery`. Both derive from
-# the same random number.
+# `Recovery` and `UnknownVoters` both send catch-up requests, and number them from the same random number. This bit is
+# flipped for `UnknownVoters`, so that the responses can be told apart.
 _UNKNOWN_VOTERS_BIT: Final = 1 << 26
 
 
@@ -103,6 +103,7 @@ class Recovery:
         # Whether this node has counted toward quorum only while it was the only voter. If so, it must catch up like a
         # new node when other voters appear.
         self._was_alone = False
+        # Whether this node has fetched all events of one peer, which it must do before it registers as a voter.
         self._has_met = False
         self._times_registered = 0
         # The responses to the current catch-up request. `_targets` holds, by peer, the events that are still being
@@ -112,6 +113,7 @@ class Recovery:
         self._reached: set[str] = set()
         self._uncounted: set[str] = set()
         self._new: set[str] = set()
+        # Whether this node has the events of a peer that had itself fetched the events of all voters.
         self._has_met_complete_peer = False
         # If this node caught up by fetching the events of all voters, because none counted toward quorum: the hash of
         # the voter list at that time. Otherwise 0.
@@ -121,7 +123,7 @@ class Recovery:
         self._waiting: dict[str, int] = {}
 
     def loaded(self, row: PeersRow) -> None:
-        """Restores from disk whether this node had caught up before its restart, and which peers it had met."""
+        """Restores from disk whether this node had caught up before its restart, and which peers may become voters."""
         # The row must name this node. A disk that was copied from another node may lack writes that this node
         # confirmed.
         self._has_history = row.reconciled_node == self._kernel.node
@@ -137,7 +139,7 @@ class Recovery:
         """Whether this node has caught up far enough to count toward quorum.
 
         A node that is not on the voter list needs only the events of one peer, or none if it is alone. Reading this
-        property also calls `follow`, and stores on disk that a catch-up has finished.
+        property also checks for a new voter list (`follow`), and stores on disk that a catch-up has finished.
         """
         self.follow()
         if not self._is_reconciled and self._has_enough():
@@ -225,10 +227,7 @@ class Recovery:
 
     @property
     def _is_catching_up(self) -> bool:
-        """Whether this node is on the voter list but must still fetch the events of `N - N // 2` other voters.
-
-        This is step 3 in the module docstring.
-        """
+        """Whether this node is on the voter list but must still fetch the events of enough other voters."""
         registrations = self._registrations
         is_counted = self._is_reconciled or (self._has_history and not self._was_alone)
         return registrations.is_listed and not registrations.is_foreign and not is_counted
@@ -250,7 +249,7 @@ class Recovery:
     def _is_first(self, older: frozenset[str]) -> bool:
         """Returns whether the mesh is new, which means that no node has ever counted toward quorum.
 
-        `older` are the other voters that have not confirmed this about themselves, possibly because they crashed
+        `older` are the other voters that have not reported that they never counted, possibly because they crashed
         permanently. They cannot have counted toward quorum if they are too few for a majority, and knew only voters
         that are listed here.
         """
@@ -414,10 +413,11 @@ class Recovery:
             self._targets.clear()
 
     def _meet(self) -> None:
-        """Records that this node has all events of one other node (step 1 in the module docstring).
+        """Records that this node has all events of one other node, so that it may register as a voter.
 
-        Does nothing during step 3. Also does nothing if no voter list is known and a single node may form a mesh,
-        because both nodes are then starting for the first time and wait for a voter list.
+        Does nothing if the node is already registered and is catching up with several voters. Also does nothing if no
+        voter list is known and a single node may form a mesh, because both nodes are then starting for the first time
+        and wait for a voter list.
         """
         if (
             not self._has_met
@@ -448,7 +448,7 @@ class Recovery:
 
         If the request names a voter list, this node also sends its promises. The response is then deferred until this
         node has the same list, and either has caught up or is registered on that list. A first-time voter that has not
-        caught up sends only TOLD.
+        caught up sends only the end of a response (TOLD).
         """
         self._waiting.pop(peer, None)
         configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED

@@ -125,7 +125,7 @@ class QuorumWrites:
             self._sender.confirm(peer, batch, is_refused=True)
 
     def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
-        """Handles LACKS: a voter cannot confirm a write because it lacks events, so sends it the changed entries."""
+        """Handles LACKS: sends the written entries to a voter that cannot confirm a write because it lacks events."""
         self._choice.answered(peer)
         batch = self._batches.get(lacks.number)
         if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
@@ -160,7 +160,7 @@ class QuorumWrites:
             self._ask(batch)
 
     def end_claims(self) -> None:
-        """Ends all writes under a ballot with `LevelTimeout`, because this node is leaving its mesh."""
+        """Ends all writes under a ballot with `LevelTimeout`, because this node is joining another mesh."""
         batches = (*self._open.values(), *self._batches.values())
         self._open = {kind: batch for kind, batch in self._open.items() if not batch.claims}
         self._batches = {number: batch for number, batch in self._batches.items() if not batch.claims}
@@ -217,14 +217,14 @@ class QuorumWrites:
         self._at(batch.due_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
-            # A batch that is restarted under a new voter list comes here again. This node's own promises are then
-            # checked again, because it may have promised a higher ballot meanwhile.
+            # This also runs for a batch that is restarted under a new voter list, and checks this node's own promises
+            # again, because it may have promised a higher ballot meanwhile.
             self.own_committed(batch.number)
         else:
             self._kernel.wait(OwnCopy(batch.number))
 
     def _ask(self, batch: Batch) -> None:
-        """Asks as many more voters to confirm a batch of writes as its level needs, or all voters after `widen_ns`."""
+        """Asks further voters to confirm a batch: as many as its level needs, or all if the first were too slow."""
         is_wide = batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:

@@ -17,8 +17,8 @@ These rules hold:
       dot 5 belongs to entry b, but arrives only in the context of entry a
       C now contains 5, so the live dot 5 of b is treated as removed when it arrives
 
-- *The context of a repaired entry includes the events that both sides have applied* (`base`). Otherwise an element from
-  these events would survive although the sender has superseded it.
+- *The context of a repaired entry includes the events that both sides have applied* (`base` in `apply_states`).
+  Otherwise an element from these events would survive although the sender has superseded it.
 - *A replica that lacks trimmed events needs a shard transfer* (`take_over`). It receives all entries that differ, and
   absorbs the sender's contexts only once all these entries have arrived.
 - *An event is applied atomically.*
@@ -75,7 +75,7 @@ class Shard:
         number: the shard's number within its system.
         table: the replica ids of its dots, usually shared by all shards of the system.
         recent: the change history for diagnostics, which records each change before it is made.
-        offloaded_rows: encodes the rows of large entries in a thread.
+        offloaded_rows: encodes large entries for the disk in a worker thread.
 
     Attributes:
         applied: the applied set: the events whose effects are all in the entries.
@@ -141,7 +141,9 @@ class Shard:
     # --- local updates
 
     def update(self, entry: Entry, operations: Sequence[Operation], wall_ms: int) -> tuple[Event, Touched] | None:
-        """Applies operations to an entry. If a turn has a snapshot of it, they are computed on that and change both.
+        """Applies operations to an entry.
+
+        If an actor's turn has a snapshot of the entry, they are computed against the snapshot, and change both.
 
         Returns:
             The event and the parts of the entry that it changed, or None if no operation had an effect.
@@ -275,7 +277,7 @@ class Shard:
     def apply_states(
         self, base: CausalContext, states: Sequence[EntryState], *, ready: Mapping[EntryName, Ready] = NOTHING_READY
     ) -> tuple[list[Change], bool]:
-        """Joins the entry states of a repair.
+        """Joins the states of entries that a peer sent to repair this replica.
 
         `base` has dots that the sender knows and that are not live in these entries; the join removes them. The caller
         must have checked that they are all applied here. `ready` has joins that a thread precomputed.
@@ -372,9 +374,9 @@ class Shard:
             offered: the dots that the sender knows, has applied and has trimmed from its index.
             states: the sender's entries that may differ from the local entries, or that have a dot which is unknown
                 here.
-            is_sent: returns True if the sender sent the hash bucket of an entry name. An entry missing from `states` is
-                empty at the sender if its bucket was sent, and equal on both sides otherwise.
-            rows: further entries, still encoded. They must be new here, and all their dots must be in `offered.low`.
+            is_sent: returns True if an entry is in a hash bucket that differed, so that the sender sent the bucket. An
+                entry missing from `states` is then empty at the sender; otherwise it is equal on both sides.
+            rows: further entries, still encoded. They must be new here, and the sender must have trimmed their dots.
 
         Returns:
             The entries that changed, excluding those in `rows`.
@@ -501,7 +503,7 @@ class Shard:
     # --- queries
 
     def reaches(self, theirs: CausalContext) -> bool:
-        """Returns True if a peer that has applied `theirs` lacks only indexed events, so it needs no shard transfer."""
+        """Returns True if a peer that has applied `theirs` has all trimmed events, so it needs no shard transfer."""
         return self.low.issubset(theirs)
 
     @property

@@ -409,7 +409,10 @@ class Watches:
         return shown
 
     def _evict_parked(self, watches_max: int) -> bool:
-        """Drops disconnected watches, oldest first, until the limits are met. Returns False if that is not enough."""
+        """Drops disconnected watches, oldest first, until the limits are met. Returns False if that is not enough.
+
+        The memory limit can be exceeded only inside `_take`, which then ends the watch that exceeded it.
+        """
         options = self._options
         while len(self._watches) > watches_max or self.held_bytes > options.held_bytes_max:
             if not self._parked:
