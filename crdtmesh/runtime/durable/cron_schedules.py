@@ -160,8 +160,8 @@ class CronSchedules:
         self._taking: set[EntryKey] = set()
         # Schedules that this node is creating, changing or removing.
         self._changing: set[EntryKey] = set()
-        # Declared schedules that this node has to remove, and that are still stored.
-        self._ending: set[EntryKey] = set()
+        # Declared schedules that this node has tried to create or remove. `due` checks whether they should exist.
+        self._to_check: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
         # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
         self._declared: dict[EntryKey, CronSchedule] = {}
@@ -264,7 +264,7 @@ class CronSchedules:
             self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
 
     def _forget(self, key: EntryKey) -> None:
-        self._ending.discard(key)
+        self._to_check.discard(key)
         self._unoffered_ns.pop(key, None)
         self.problems.pop(key, None)
         actor, bucket, name = actor_of(key), self._buckets[bucket_of(key)], name_in_bucket(key)
@@ -296,10 +296,7 @@ class CronSchedules:
         for key in [key for key, declared in self._declared.items() if declared.actor == actor and key not in but]:
             del self._declared[key]
         for key, known in list(self._known.get(actor, {}).items()):
-            if known.schedule.by or key in but:
-                self._ending.discard(key)
-            elif key not in self._changing:
-                self._ending.add(key)
+            if not (known.schedule.by or key in but or key in self._changing):
                 self.change(key, None)
 
     def change(
@@ -320,7 +317,7 @@ class CronSchedules:
             else:
                 self.problems.pop(key, None)
                 self._declared.pop(key, None)
-                if key in self._ending:  # another node may have changed the schedule first, so that it is still stored
+                if key in self._to_check:  # another node may have written first, or the actor may have been stopped
                     self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
                 elif self._find(key) is not None:
                     self.due(key)
@@ -328,6 +325,8 @@ class CronSchedules:
                 done(answer)
 
         self._changing.add(key)
+        if done is None:  # no client has requested the change
+            self._to_check.add(key)
         values = (None if known is None else known.value, None if schedule is None else schedule.value)
         self.write(key, *values, done=changed)
 
@@ -363,8 +362,8 @@ class CronSchedules:
         If there may be calls to store, queues the bucket for `take`. Also retries the creation or removal of a
         declared schedule.
         """
-        if key in self._ending and key not in self._changing:
-            self._ending.remove(key)
+        if key in self._to_check and key not in self._changing:
+            self._to_check.remove(key)
             if not self._redeclare(actor_of(key)):
                 self.end(actor_of(key))
         if is_bucket(key):

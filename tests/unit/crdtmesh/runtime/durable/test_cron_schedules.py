@@ -386,3 +386,17 @@ def test_creating_the_same_schedule_again_succeeds():
     for _ in range(2):
         scheduled(node, CronSchedule(REPORT, "echo", parse_cron("0 6 * * *"), by="anna"))
         assert node.reply(node.calls)
+
+
+def test_schedule_ends_if_its_instance_is_deleted_while_the_schedule_is_being_created():
+    node, instance = agreeing(), REPORT._replace(name="mary", parent="report")
+    host = node.connect(reporting(kind=Kind.UNNAMED))
+    node.call(instance, "echo")
+    ticks(host)
+    node.is_disk_held = True
+    after(node, 1)
+    node.runtime.at(node.now_ns, node.wall_ms).forget(instance)
+    node.is_disk_held = False
+    node.sync()
+    after(node, 10_000)
+    assert [] == list(node.runtime.crons)
