@@ -1,7 +1,7 @@
 """An agent: one node of the cluster in the current event loop.
 
-This module is only glue. The rules are in `swim`, packets and streams in `transport`, and candidates in `discovery`.
-The agent passes values between them, resolves names, and records metrics and logs.
+This module is only glue. The rules are in `swim`, packets and streams in `transport`, candidates in `discovery`, and
+periodic joins in `seeker`. The agent passes values between them, resolves names, and records metrics and logs.
 """
 
 import asyncio
@@ -17,7 +17,6 @@ from typing import Self
 from gossip.agent_config import AgentConfig
 from gossip.config import to_ns
 from gossip.discovery.base import Announcement
-from gossip.discovery.candidates import Candidates
 from gossip.discovery.static import Seeds, resolve
 from gossip.driver import CoreDriver
 from gossip.errors import GossipError, JoinError
@@ -40,6 +39,7 @@ from gossip.outputs import (
     StreamId,
 )
 from gossip.recorder import Recorder
+from gossip.seeker import Seeker
 from gossip.serf import encode_tags
 from gossip.serf.filters import by_node
 from gossip.serf.intents import Status
@@ -82,8 +82,8 @@ class Agent:
         self._transport: Transport = SocketTransport(config.bind) if transport is None else transport
         self._swim: Swim | Serf | None = None
         self._driver: CoreDriver[Outgoing, Event] | None = None
-        self._seeker: asyncio.Task[None] | None = None
-        self._candidates = Candidates()
+        self._seeker: Seeker | None = None
+        self._seeking: asyncio.Task[None] | None = None
         self._seeds = Seeds(config.join, on_unresolved=lambda *failed: self._on_event(JoinFinished(*failed)))
         self._streams: set[EventStream] = set()
         self._queries: dict[QueryId, _Responses] = {}
@@ -122,18 +122,20 @@ class Agent:
             advertise = self._config.advertise or bound
             self._swim = self._make_core(Endpoint(advertise.host, advertise.port or bound.port))
             self._driver = CoreDriver(self._swim, carry_out=self._carry_out, on_event=self._on_event)
+            self._seeker = Seeker(self._swim, self._driver, self._seeds, is_leaving=lambda: self._left is not None)
             self._driver.flush()
             await self._start_discoveries()
-            self._seeker = asyncio.get_running_loop().create_task(self._seek())
+            self._seeking = asyncio.get_running_loop().create_task(self._seeker.run(self._config.join_interval_s))
         except BaseException:
             await self.close()
             raise
         _LOG.info("agent.started name=%.64r endpoint=%s", self.local.name, self.local.endpoint)
 
     async def _start_discoveries(self) -> None:
+        assert self._seeker is not None
         announcement = Announcement(cluster=self._config.cluster, node=self._config.name, endpoint=self.local.endpoint)
         for discovery in self._config.discoveries:
-            await discovery.start(announcement, self._on_candidate)
+            await discovery.start(announcement, self._seeker.on_candidate)
 
     def _make_core(self, endpoint: Endpoint) -> Swim | Serf:
         config = self._config
@@ -166,11 +168,11 @@ class Agent:
     async def close(self) -> None:
         """Closes the sockets, discovery and event streams immediately. Idempotent."""
         self._is_closed = True
-        if self._seeker is not None:
-            self._seeker.cancel()
+        if self._seeking is not None:
+            self._seeking.cancel()
             with contextlib.suppress(asyncio.CancelledError):
-                await self._seeker
-            self._seeker = None
+                await self._seeking
+            self._seeking = None
         if self._driver is not None:
             self._driver.close()
         try:
@@ -454,40 +456,7 @@ class Agent:
         for stream in self._streams:
             self.counters.events_dropped += stream.put(event)
 
-    # --- discovery
-
-    def _on_candidate(self, endpoint: Endpoint) -> None:
-        swim, driver = self._running()
-        if endpoint != swim.local.endpoint and self._candidates.offer(endpoint, now_ns=driver.now_ns()):
-            self._contact_candidates()
-
-    def _contact_candidates(self) -> None:
-        swim, driver = self._running()
-        present = {member.endpoint for member in swim.members() if member.is_present}
-        due = self._candidates.take_due(now_ns=driver.now_ns(), is_member=present.__contains__)
-        if due:
-            swim.join(due, now_ns=driver.now_ns())
-            driver.wake()
-
-    async def _seek(self) -> None:
-        """Periodically contacts the discovered candidates, and also the join list while this node is alone.
-
-        Endpoints on the join list also become candidates. If both sides of a partition were restarted, no node is alone
-        and none remembers the other side, so only the list can reconnect them.
-        """
-        while True:
-            swim, driver = self._running()
-            seeds: list[Endpoint] = []
-            if self._left is None:
-                if not any(m.is_present and m.name != swim.local.name for m in swim.members()):
-                    seeds = [seed for seed in await self._seeds.addresses() if seed != swim.local.endpoint]
-                    swim.join(seeds, now_ns=driver.now_ns())
-                    driver.flush()
-                self._contact_candidates()
-                for seed in seeds:
-                    # Offered after `_contact_candidates`, so that the seeds are not dialled twice in this round.
-                    self._candidates.offer(seed, now_ns=driver.now_ns())
-            await asyncio.sleep(self._config.join_interval_s)
+    # --- helpers
 
     def _expect_join(self, endpoint: Endpoint) -> asyncio.Future[str | None]:
         future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()

@@ -1,0 +1,63 @@
+"""The seeker: contacts the join list and the candidates that discovery finds, so that an agent joins and rejoins."""
+
+import asyncio
+from collections.abc import Callable
+
+from gossip.discovery.candidates import Candidates
+from gossip.discovery.static import Seeds
+from gossip.driver import CoreDriver
+from gossip.identity import Endpoint
+from gossip.outputs import Event, Outgoing
+from gossip.serf.layer import Serf
+from gossip.swim import Swim
+
+
+class Seeker:
+    """Starts the joins of one running agent.
+
+    Args:
+        seeds: the join list.
+        is_leaving: returns True once the agent has begun to leave, which ends the periodic joins.
+    """
+
+    def __init__(
+        self, swim: Swim | Serf, driver: CoreDriver[Outgoing, Event], seeds: Seeds, *, is_leaving: Callable[[], bool]
+    ) -> None:
+        self._swim = swim
+        self._driver = driver
+        self._seeds = seeds
+        self._is_leaving = is_leaving
+        self._candidates = Candidates()
+
+    def on_candidate(self, endpoint: Endpoint) -> None:
+        """Records an endpoint that discovery has found, and contacts it if it is new."""
+        if endpoint != self._swim.local.endpoint and self._candidates.offer(endpoint, now_ns=self._driver.now_ns()):
+            self._contact_candidates()
+
+    async def run(self, interval_s: float) -> None:
+        """Periodically contacts the discovered candidates, and also the join list while this node is alone.
+
+        Endpoints on the join list also become candidates. If both sides of a partition were restarted, no node is alone
+        and none remembers the other side, so only the list can reconnect them.
+        """
+        swim, driver = self._swim, self._driver
+        while True:
+            seeds: list[Endpoint] = []
+            if not self._is_leaving():
+                if not any(m.is_present and m.name != swim.local.name for m in swim.members()):
+                    seeds = [seed for seed in await self._seeds.addresses() if seed != swim.local.endpoint]
+                    swim.join(seeds, now_ns=driver.now_ns())
+                    driver.flush()
+                self._contact_candidates()
+                for seed in seeds:
+                    # Offered after `_contact_candidates`, so that the seeds are not dialled twice in this round.
+                    self._candidates.offer(seed, now_ns=driver.now_ns())
+            await asyncio.sleep(interval_s)
+
+    def _contact_candidates(self) -> None:
+        swim, driver = self._swim, self._driver
+        present = {member.endpoint for member in swim.members() if member.is_present}
+        due = self._candidates.take_due(now_ns=driver.now_ns(), is_member=present.__contains__)
+        if due:
+            swim.join(due, now_ns=driver.now_ns())
+            driver.wake()
