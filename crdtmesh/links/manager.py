@@ -21,6 +21,7 @@ from crdtmesh.links.dialling import dial
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel
 from crdtmesh.links.greeting import Greeter, PlainGreeter
+from crdtmesh.links.link_log import LinkLog
 from crdtmesh.links.linked_peer import LinkedPeer
 from crdtmesh.links.options import LinkIdentity, LinkOptions, PeerAddress
 from crdtmesh.links.peering import Backoff, Verdict, dials_first, judge_inbound
@@ -28,29 +29,10 @@ from crdtmesh.links.security import LinkSecurity, PlainLinks
 from crdtmesh.links.session import LinkSession
 from crdtmesh.links.states import Closed, LinkStatus
 from crdtmesh.links.tcp import Connection
-from crdtmesh.observability.logs import RateLimit, RepeatFilter, event
-
-_LOG: Final = logging.getLogger("crdtmesh.links")
 
 # Losing a link that lasted this long resets the back-off. Links that end sooner count as failed dials,
 # so that two nodes which disagree about something do not connect and disconnect in a tight loop.
 _STABLE_NS: Final = 1_000_000_000
-
-# Rate limit for log lines that a peer can cause: a burst of ten, then one line per 100 ms.
-_LOGS_PER_S: Final = 10.0
-
-# Close reasons that occur in normal operation and need no warning.
-_QUIET_REASONS: Final = frozenset(
-    {
-        CloseReason.GOODBYE,
-        CloseReason.SHUTDOWN,
-        CloseReason.NOT_A_PEER,
-        CloseReason.DUPLICATE,
-        CloseReason.REPLACED,
-        CloseReason.LOST,
-        CloseReason.NOT_YET,
-    }
-)
 
 
 class LinkManager:
@@ -104,8 +86,7 @@ class LinkManager:
         self._server: asyncio.Server | None = None
         self._is_closing = False
         self._all_gone = asyncio.Event()
-        self._log_limit = RateLimit(_LOGS_PER_S)
-        self._is_not_repeated = RepeatFilter()
+        self._log = LinkLog()
 
     # --- lifecycle
 
@@ -270,7 +251,7 @@ class LinkManager:
         self._cancel_retry(record)
         record.link = connection
         record.link_since_ns = self._clock_ns()
-        self._log(logging.INFO, "link.up", peer=peer.node, is_dialled_by_us=connection.session.dials)
+        self._log.write(logging.INFO, "link.up", peer=peer.node, is_dialled_by_us=connection.session.dials)
         self._call(connection, self._on_up, peer.node, peer.start_id)
 
     def messages_received(self, connection: Connection, channel: Channel, payloads: list[bytes]) -> None:
@@ -290,7 +271,7 @@ class LinkManager:
         """Forget the connection, notify the node, and redial if the other node is still a peer."""
         self._pending.pop(connection, None)
         self._waiting.pop(connection, None)
-        self._log_closed(connection, closed)
+        self._log.closed(connection, closed)
         record = self._peers.get(connection.peer_name) if connection.peer_name is not None else None
         if record is None:
             return
@@ -342,7 +323,7 @@ class LinkManager:
         record.link, record.heard_ns = None, link.session.heard_ns
         if self._clock_ns() - record.link_since_ns >= _STABLE_NS:
             record.backoff.reset()
-        self._log(logging.INFO, "link.down", peer=record.name, reason=str(reason))
+        self._log.write(logging.INFO, "link.down", peer=record.name, reason=str(reason))
         self._call(link, self._on_down, record.name, reason)
 
     # --- accepted connections
@@ -427,7 +408,9 @@ class LinkManager:
             await dial(lambda: connection, host, port, timeout_s=self._options.connect_timeout_s)
         except (OSError, TimeoutError) as error:
             self.counters.dials_failed += 1
-            self._log(logging.DEBUG, "link.dial_failed", peer=record.name, host=host, port=port, error=repr(error))
+            self._log.write(
+                logging.DEBUG, "link.dial_failed", peer=record.name, host=host, port=port, error=repr(error)
+            )
             if record.dial is connection:
                 record.dial = None
                 record.trouble = address_failure(error) or f"no answer in {self._options.connect_timeout_s:.0f} s"
@@ -487,22 +470,5 @@ class LinkManager:
 
     def _callback_failed(self, connection: Connection) -> None:
         self.counters.callback_errors += 1
-        self._log(logging.ERROR, "link.callback_failed", exc_info=True, peer=connection.peer_name)
+        self._log.write(logging.ERROR, "link.callback_failed", exc_info=True, peer=connection.peer_name)
         connection.abort()
-
-    def _log_closed(self, connection: Connection, closed: Closed) -> None:
-        is_loud = closed.reason not in _QUIET_REASONS and self._is_not_repeated(connection.peer_host, closed.detail)
-        self._log(
-            logging.WARNING if is_loud else logging.DEBUG,
-            "link.closed",
-            peer=connection.peer_name,
-            host=connection.peer_host,
-            reason=str(closed.reason),
-            by_peer=closed.by_peer,
-            detail=closed.detail,
-        )
-
-    def _log(self, level: int, name: str, *, exc_info: bool = False, **fields: object) -> None:
-        # Rate-limited, because a peer can cause any of these lines.
-        if _LOG.isEnabledFor(level) and self._log_limit():
-            event(_LOG, level, name, exc_info=exc_info, suppressed=self._log_limit.suppressed, **fields)
