@@ -10,13 +10,12 @@ import hashlib
 import sys
 import time
 import traceback
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 from types import FrameType
 from typing import Any, Final
-
-from tests.fuzz.targets import Target
 
 __all__ = ["CORPUS", "Report", "fuzz", "read_corpus", "write_corpus"]
 
@@ -26,6 +25,23 @@ INPUT_SIZE_BYTES_MAX: Final = 4_096
 KEPT_MAX: Final = 200
 
 _INTERESTING: Final = (0, 1, 0x7F, 0x80, 0xFF, 0xC0, 0xC1, 0xDC, 0xDD, 0xDE, 0xDF, 0xC6, 0xDB)
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """One parser to fuzz.
+
+    Attributes:
+        name: names the target and its corpus.
+        modules: the modules whose line coverage guides the fuzzer.
+        seeds: valid inputs.
+        run: parses one input.
+    """
+
+    name: str
+    modules: tuple[str, ...]
+    seeds: Callable[[], list[bytes]]
+    run: Callable[[bytes], object]
 
 
 @dataclass(slots=True)

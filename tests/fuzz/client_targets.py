@@ -1,0 +1,143 @@
+"""Fuzz targets for what clients, hosts and editors send."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from google.protobuf.message import DecodeError as ProtobufError
+
+from crdtmesh.crdts.errors import CodecError, CrdtError
+from crdtmesh.edge.adapters import registration
+from crdtmesh.edge.adapters.turn_messages import BadAnswer, decode_answer
+from crdtmesh.edge.documents import messages
+from crdtmesh.edge.documents.awareness import ClientState, pack_states, read_states
+from crdtmesh.edge.documents.encoding import Malformed as MalformedMessage
+from crdtmesh.edge.documents.encoding import pack_text
+from crdtmesh.edge.documents.frames import BadFrame, FrameReader, frame_of
+from crdtmesh.edge.http_api.request import read_head
+from crdtmesh.edge.user_functions.response import AnswerReader, MalformedAnswer
+from crdtmesh.replication.errors import TokenInvalid
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import RegistrationRefused
+from crdtmesh.runtime.messages import StateUpdate
+from crdtmesh.wire import values
+from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
+from crdtmesh.wire.gen.spawn.actors import protocol_pb2
+from tests.fuzz.engine import Target
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
+
+ACTOR: Final = ActorAddress("shop", "list")
+
+
+def _session_token(data: bytes) -> None:
+    mesh = Mesh("a")
+    mesh.update("a", LIST, add("milk"))
+    with suppress(TokenInvalid):
+        mesh["a"].replica.await_token(data, ticket="t", timeout_ns=1, now_ns=0)
+
+
+def _session_tokens() -> list[bytes]:
+    mesh = Mesh("a")
+    mesh.update("a", LIST, add("milk"))
+    return [mesh["a"].replica.token(LIST)]
+
+
+def _mutations(data: bytes) -> None:
+    with suppress(CodecError, CrdtError):
+        values.mutations_from_bytes(data)
+
+
+def _registration(data: bytes) -> None:
+    with suppress(ProtobufError, RegistrationRefused):
+        registration.definitions_from(protocol_pb2.RegistrationRequest.FromString(data))
+
+
+def _registrations() -> list[bytes]:
+    request = protocol_pb2.RegistrationRequest()
+    request.actor_system.name = "shop"
+    actor = request.actor_system.registry.actors["list"]
+    actor.id.name, actor.id.system = "list", "shop"
+    actor.actions.add(name="add")
+    actor.settings.stateful = True
+    actor.metadata.tags["crdtmesh.type"] = "ORSet"
+    return [request.SerializeToString()]
+
+
+def _turn_answer(data: bytes) -> None:
+    with suppress(BadAnswer):
+        decode_answer(data, actor=ACTOR, state=StateUpdate(ACTOR, "PNCounter", True, 0), wall_ms=0)
+
+
+def _turn_answers() -> list[bytes]:
+    answer = protocol_pb2.ActorInvocationResponse(actor_name="list", actor_system="shop")
+    answer.updated_context.state.type_url = "type.googleapis.com/crdtmesh.v1.Mutations"
+    answer.updated_context.state.value = values_pb2.Mutations().SerializeToString()
+    answer.workflow.effects.add().request.action_name = "other"
+    return [answer.SerializeToString()]
+
+
+def _http_answer(data: bytes) -> None:
+    with suppress(MalformedAnswer):
+        reader = AnswerReader(body_size_bytes_max=1_024)
+        if reader.receive(data) is None:
+            reader.receive_eof()
+
+
+def _editor(data: bytes) -> None:
+    whole, pieces = ([*_frames(data, size)] for size in (len(data) or 1, 3))
+    assert whole == pieces, "what a client says depends on how it comes"
+    for message in whole:
+        with suppress(MalformedMessage, CodecError):
+            for each in messages.read_all(message):
+                if isinstance(each, messages.Presence):
+                    read_states(each.update)
+        with suppress(MalformedMessage, CodecError):
+            messages.read_keyed(message)
+
+
+def _frames(data: bytes, size: int) -> Iterator[bytes]:
+    """Parses an editor's byte stream in chunks of this size."""
+    reader = FrameReader(1_024)
+    with suppress(BadFrame):
+        for at in range(0, len(data), size):
+            for _, content in reader.read(data[at : at + size]):
+                yield content
+
+
+def _editors() -> list[bytes]:
+    """Seed frames with an all-zero mask, so that mutating a frame mutates the message in the same way."""
+    presence = messages.presence(pack_states([ClientState(1, 2, '{"name":"Ann"}')]))
+    said = [messages.ask(b"\0"), messages.change(b"\0\0"), presence, pack_text("shop/list") + messages.ask(b"\0")]
+    frames = [frame_of(each) for each in said]
+    return [bytes((each[0], each[1] | 0x80)) + bytes(4) + each[2:] for each in frames]
+
+
+TARGETS: Final = (
+    Target(
+        "session_token",
+        ("crdtmesh.replication.quorum.session_tokens", "crdtmesh.crdts.core.reader"),
+        _session_tokens,
+        _session_token,
+    ),
+    Target("mutations", ("crdtmesh.wire.values",), lambda: [b"\x0a\x05\x0a\x03add"], _mutations),
+    Target("registration", ("crdtmesh.edge.adapters.registration",), _registrations, _registration),
+    Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
+    Target(
+        "http_answer",
+        ("crdtmesh.edge.user_functions.response",),
+        lambda: [
+            b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi",
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
+        ],
+        _http_answer,
+    ),
+    Target(
+        "http_request",
+        ("crdtmesh.edge.http_api.request",),
+        lambda: [b"POST /api/v1/system HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 2\r\n\r\nhi"],
+        lambda data: read_head(data, body_size_bytes_max=1_024),
+    ),
+    Target("editor", ("crdtmesh.edge.documents.",), _editors, _editor),
+)

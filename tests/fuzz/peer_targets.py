@@ -1,0 +1,167 @@
+"""Fuzz targets for what other nodes send: gossip, links, replication and forwarded calls."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+from typing import Final
+
+from crdtmesh.links.errors import CloseReason
+from crdtmesh.links.frames import Channel, FrameEncoder
+from crdtmesh.links.options import LinkIdentity, LinkOptions
+from crdtmesh.links.session import LinkSession
+from crdtmesh.links.states import HelloReceived
+from crdtmesh.node.mesh_tag import MeshTag
+from crdtmesh.node.mesh_tag import decode as decode_tag
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure, ReplyColumns
+from crdtmesh.runtime.routing.peer_codec import Malformed, encode_calls, encode_replies
+from crdtmesh.runtime.routing.peer_codec import decode as decode_peer
+from gossip.codec import encode
+from gossip.config import LAN
+from gossip.identity import Endpoint, NodeName, address_of
+from gossip.messages import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, User
+from gossip.packets import compound, wrap_compressed
+from gossip.serf.config import SerfConfig
+from gossip.serf.layer import Serf
+from gossip.serf.messages import EventMessage, Intent
+from gossip.serf.messages import encode as encode_serf
+from gossip.streams import encode_for_stream
+from gossip.swim import Swim
+from tests.fuzz.engine import Target
+from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, remove
+
+HOME: Final = Endpoint("10.0.0.1", 7946)
+AWAY: Final = Endpoint("10.0.0.9", 7946)
+VERSIONS: Final = bytes([1, 5, 2, 2, 5, 4])
+LINKS: Final = LinkOptions()
+ACTOR: Final = ActorAddress("shop", "list")
+
+
+def _swim() -> Swim:
+    config = replace(LAN, members_max=32, broadcasts_max=32, push_pull_interval_s=0)
+    return Swim(config, name="self", endpoint=HOME, rng=Random(1), now_ns=0)
+
+
+def _gossip_packet(data: bytes) -> None:
+    swim = _swim()
+    serf = Serf(swim, SerfConfig(), swim_config=LAN, rng=Random(1))
+    serf.receive(data, AWAY, now_ns=0)
+    serf.tick(now_ns=1_000_000_000)
+    serf.take_events()
+    serf.take_outgoing()
+
+
+def _gossip_packets() -> list[bytes]:
+    node, ip = NodeName("peer"), address_of(AWAY.host)
+    messages = [
+        encode(Alive(incarnation=1, node=node, address=ip, port=7946, meta=b"\xff\x80", versions=VERSIONS)),
+        encode(Suspect(1, node, NodeName("x"))),
+        encode(Dead(1, node, NodeName("x"))),
+        encode(Ping(7, NodeName("self"), ip, 7946, node)),
+        encode(IndirectPing(sequence=8, node=node, target=ip, port=7946, nack=True)),
+        encode(Ack(7)),
+        encode(Nack(8)),
+        encode(User(encode_serf(Intent(True, 3, node)))),
+        encode(User(encode_serf(EventMessage(5, "e", b"payload")))),
+    ]
+    return [*messages, compound(messages), wrap_compressed(compound(messages))]
+
+
+def _gossip_stream(data: bytes) -> None:
+    swim = _swim()
+    stream = swim.accept_stream(AWAY, now_ns=0)
+    assert stream is not None
+    half = len(data) // 2
+    for part in (data[:half], data[half:]):
+        swim.receive_stream(stream, part, now_ns=0)
+    swim.close_stream(stream, now_ns=0)
+    swim.take_events()
+    swim.take_outgoing()
+
+
+def _gossip_streams() -> list[bytes]:
+    return [
+        encode_for_stream(Ping(7, NodeName("self"), address_of(AWAY.host), 7946, NodeName("peer"))),
+        encode_for_stream(User(b"payload")),
+    ]
+
+
+def _session(data: bytes) -> None:
+    session = LinkSession(LINKS, LinkIdentity(cluster="c", node="b", start_id=b"B" * 16), dials=False, now_ns=0)
+    session.receive(data, now_ns=0)
+    for event in session.take_events():
+        if isinstance(event, HelloReceived):
+            session.admit(now_ns=0)
+            session.receive(data, now_ns=0)
+    session.take_outgoing()
+    session.tick(now_ns=1 << 62)
+
+
+def _sessions() -> list[bytes]:
+    encoder = FrameEncoder()
+    identity = LinkIdentity(cluster="c", node="a", start_id=b"A" * 16, capabilities=("x",))
+    hello = LinkSession(LINKS, identity, dials=True, now_ns=0).take_outgoing()
+    frames = [
+        encoder.ping(1),
+        encoder.pong(1),
+        encoder.credit(Channel.INVOKE, 1000),
+        encoder.goodbye(CloseReason.GOODBYE, "bye"),
+        b"".join(encoder.batch(Channel.REPLICATION, [b"x" * 20] * 3)),
+        b"".join(encoder.large(Channel.REPAIR, b"y" * 200)),
+    ]
+    return [hello, *(hello + frame for frame in frames), hello + b"".join(frames)]
+
+
+def _replication(data: bytes) -> None:
+    mesh = Mesh("ab")
+    mesh.connect_all()
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+    mesh["b"].replica.receive(data, "a", now_ns=0, wall_ms=mesh.wall_ms)
+    mesh["b"].sync()
+
+
+def _replications() -> list[bytes]:
+    mesh = Mesh("ab")
+    mesh.connect_all()
+    mesh.update("a", LIST, add("milk"), add("eggs"), remove("milk"))
+    mesh.update("b", LIST, add("bread"))
+    payloads: list[bytes] = []
+    for _ in range(3):
+        for name in "ab":
+            mesh[name].sync()
+            for message in mesh.take_sent(name):
+                payloads.append(message.payload)
+                mesh.deliver(name, message)
+        mesh.advance(2)
+    return payloads
+
+
+def _peer_calls(data: bytes) -> None:
+    with suppress(Malformed):
+        decode_peer(data)
+
+
+def _peer_call_seeds() -> list[bytes]:
+    columns = ReplyColumns()
+    columns.ids, columns.type_urls, columns.payloads = [1], ["t"], [b"p"]
+    columns.failures = [CallFailure(2, ErrorCode.TIMEOUT, Outcome.UNKNOWN, "late")]
+    return [encode_calls([(1, ACTOR, "add", "t", b"p", 5, None)], [3]), encode_replies(columns)]
+
+
+TARGETS: Final = (
+    Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
+    Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
+    Target("link_session", ("crdtmesh.links.",), _sessions, _session),
+    Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
+    Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
+    Target(
+        "mesh_tag",
+        ("crdtmesh.node.mesh_tag",),
+        lambda: [MeshTag(cluster="c", start_id=bytes(16), link_port=1, grpc_port=2).encode().encode()],
+        lambda data: decode_tag(data.decode("utf-8", "replace")),
+    ),
+)

@@ -1,0 +1,95 @@
+"""Fuzz targets for what people write or install: settings, schedules, resources and credentials."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from crdtmesh.common.cron_times import CronInvalid, parse_cron
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.common.retry_policy import parse_policies
+from crdtmesh.controller import render
+from crdtmesh.controller.fields import Rejected
+from crdtmesh.edge.policies import Policy
+from crdtmesh.errors import ConfigError
+from crdtmesh.identity.errors import IdentityError
+from crdtmesh.identity.invitations import Token
+from crdtmesh.identity.keys import encode_keys, parse_keys
+from crdtmesh.identity.names import parse as parse_name
+from tests.fuzz.engine import Target
+
+
+def _token(data: bytes) -> None:
+    with suppress(IdentityError):
+        Token.decode(data.decode("latin-1"))
+
+
+def _token_seeds() -> list[bytes]:
+    token = Token(
+        address="10.0.0.1:7948", fingerprint="ab" * 32, cluster="c", id="00" * 8, secret="11" * 16, expires_s=9
+    )
+    return [token.encode().encode()]
+
+
+def _keys(data: bytes) -> None:
+    with suppress(IdentityError):
+        parse_keys(data)
+
+
+def _policy(data: bytes) -> None:
+    with suppress(ConfigError):
+        Policy.parse("p", data.decode("utf-8", "replace"))
+
+
+_RESOURCES: Final = b"""apiVersion: spawn-eigr.io/v1
+kind: ActorHost
+metadata: {name: shop, annotations: {spawn-eigr.io/app-port: "8091"}}
+spec: {host: {image: shop, ports: [{containerPort: 80}]}, replicas: 3, autoscaler: {max: 5}}
+"""
+
+
+def _resources(data: bytes) -> None:
+    with suppress(Rejected):
+        render.as_yaml(render.render(render.read_documents(data), node_image="crdtmesh").objects)
+
+
+def _cron(data):
+    with suppress(CronInvalid):
+        parse_cron(data.decode("utf-8", "replace")).after(1_774_746_000_000)  # the night of a clock change
+
+
+def _retry_policies(data):
+    with suppress(ValueError):
+        parse_policies(data.decode("utf-8", "replace"))
+
+
+def _database_url(data):
+    with suppress(ValueError):
+        DatabaseUrl.parse(data.decode("utf-8", "replace")).text()
+
+
+TARGETS: Final = (
+    Target(
+        "database_url",
+        ("crdtmesh.common.database_urls",),
+        lambda: [b"postgresql://mesh:p%40ss@[::1]:5432/mesh?sslmode=require", b"mariadb://db/mesh?connect_timeout=5"],
+        _database_url,
+    ),
+    Target(
+        "cron",
+        ("crdtmesh.common.cron_",),
+        lambda: [b"CRON_TZ=Europe/Berlin 0 30 2 ? * SAT-SUN", b"*/5 22-2 1,L * 5#2", b"@every 1h30m", b"@daily"],
+        _cron,
+    ),
+    Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
+    Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
+    Target("invitation", ("crdtmesh.identity.invitations",), _token_seeds, _token),
+    Target("gossip_keys", ("crdtmesh.identity.keys",), lambda: [encode_keys([bytes(32)]), b'["AAAA"]'], _keys),
+    Target("policy", ("crdtmesh.edge.policies",), lambda: [b"type: allow\nactors: a*, b\nactions: *\n# x\n"], _policy),
+    Target(
+        "certificate_name",
+        ("crdtmesh.identity.names",),
+        lambda: [b"spiffe://home/node/kitchen"],
+        lambda data: parse_name(data.decode("utf-8", "replace")),
+    ),
+)
