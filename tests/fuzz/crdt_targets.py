@@ -120,6 +120,6 @@ def _documents() -> list[bytes]:
 
 TARGETS: Final = (
     Target("delta", ("crdtmesh.crdts.",), _deltas, _delta),
-    Target("document", ("crdtmesh.crdts.yjs_",), _documents, _document),
+    Target("document", ("crdtmesh.crdts.yjs.",), _documents, _document),
     Target("text", ("crdtmesh.crdts.yjs.library.", "crdtmesh.crdts.yjs.text_updates"), _texts, _text),
 )

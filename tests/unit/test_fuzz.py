@@ -1,5 +1,6 @@
 """Replays the stored corpus of every parser. `make fuzz` searches for new inputs."""
 
+import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -61,6 +62,13 @@ def _with_odd_items(body: bytes) -> Iterator[bytes]:
 
 def test_every_corpus_has_its_parser() -> None:
     assert {target.name for target in TARGETS} == {path.stem for path in CORPUS.glob("*.hex")}
+
+
+def test_modules_that_guide_the_fuzzer_exist() -> None:
+    # After a module has moved, a stale name would leave its target without coverage, and nothing would fail.
+    prefixes = {prefix for target in TARGETS for prefix in target.modules}
+
+    assert set() == {prefix for prefix in prefixes if not any(name.startswith(prefix) for name in sys.modules)}
 
 
 def test_the_fuzzer_finds_a_planted_fault() -> None:
