@@ -89,7 +89,7 @@ class Commands:
         """Stops an actor on this node and on all others that host it; the reply says whether it was active anywhere."""
         turn = self._router.admit(caller, (call_id, actor, STOP, "", b"", 0, None), now_ns=now_ns)
         address = self._instances.resolve(actor)
-        if turn is None or self._router.refuses_unknown(turn, address):
+        if turn is None or self._router.validator.refuses_unknown(turn, address):
             return
         turn.phase = TurnPhase.HELD
         self._scheduler.stop(address)

@@ -127,13 +127,13 @@ class Runtime:
             self._commands.report_conflict(conflict, now_ns=self._kernel.now_ns)
             raise
         self._hosts.declare(definitions)
-        self._router.names_changed()
+        self._router.validator.names_changed()
         self._channels.names_changed()
 
     @property
     def awaits_host(self) -> bool:
         """Whether this node is still waiting for its own host process to connect."""
-        return self._router.awaits_host
+        return self._router.validator.awaits_host
 
     def host_connected(
         self,
@@ -163,7 +163,7 @@ class Runtime:
         self._kernel.lease.hold(is_held=True)
         self._retire_replaced()
         if keeps_state and not is_reader:  # an HTTP host (no cached state) is never the host that this node starts
-            self._router.awaits_host = False
+            self._router.validator.awaits_host = False
         self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
         for definition in definitions:
@@ -358,12 +358,12 @@ class Runtime:
     def cancel(self, caller: CallerId, ids: Iterable[int]) -> None:
         """Cancels calls. They get no reply, and are dropped if they have not been dispatched yet."""
         if (record := self._replies.known(caller)) is not None:
-            self._router.cancel(record, ids)
+            self._router.cancellation.cancel(record, ids)
 
     def caller_lost(self, caller: CallerId) -> None:
         """Cancels all calls of this caller and forgets it."""
         if (record := self._replies.known(caller)) is not None:
-            self._router.cancel(record, list(record.calls))
+            self._router.cancellation.cancel(record, list(record.calls))
             self._replies.forget(caller)
 
     def awaits_replies(self, caller: CallerId) -> bool:
@@ -397,8 +397,8 @@ class Runtime:
         """
         caller, unsent = self._routes.down(peer)
         if caller is not None:
-            self._router.detach_one_way(caller)
-            self._router.cancel(caller, list(caller.calls))
+            self._router.cancellation.detach_one_way(caller)
+            self._router.cancellation.cancel(caller, list(caller.calls))
             caller.out = None
         self._router.place_again(unsent, now_ns=self._kernel.now_ns)
 
@@ -411,7 +411,7 @@ class Runtime:
             return
         record = self._routes.peer(peer)
         if isinstance(message, Calls):
-            self._router.cancel(record.caller, message.cancelled)
+            self._router.cancellation.cancel(record.caller, message.cancelled)
             self._router.take(record.caller, message.calls, now_ns=self._kernel.now_ns)
         else:
             self._router.place_again(self._routes.answered(record, message), now_ns=self._kernel.now_ns)
@@ -432,7 +432,7 @@ class Runtime:
         self._remote_offers.read_only = read_only
         for actor, _, message in self._conflicts.find_new(offers):
             self._conflicts.report(actor, message)
-        self._router.names_changed()
+        self._router.validator.names_changed()
         self._channels.names_changed()
         self._channels.offers_changed()
         self._lifecycle.owners_changed()
@@ -642,7 +642,7 @@ class Runtime:
         turns, scheduler = self._turns, self._scheduler
         self.at(now_ns, wall_ms)
         if now_ns >= turns.deadlines.first_ns:
-            self._router.expire(now_ns=now_ns)
+            self._router.cancellation.expire(now_ns=now_ns)
         if now_ns >= turns.overdue.first_ns:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:

@@ -309,7 +309,8 @@ class CallCommands:
     def schedule(self, caller: CallerId, call_id: int, cron: CronSchedule) -> None:
         """Creates a cron schedule, or replaces the argument of the schedule with the same actor, action and times."""
         turn = self._admit(caller, call_id, cron.actor, cron.action)
-        if turn is None or self._router.refuses_unknown(turn, cron.actor) or self._router.refuses_action(turn):
+        validator = self._router.validator
+        if turn is None or validator.refuses_unknown(turn, cron.actor) or validator.refuses_action(turn):
             return
         if not self._scheduler.crons.can_store(cron.times):
             message = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"

@@ -182,7 +182,7 @@ class WorkflowRunner:
         if turn is None or turn.phase is not TurnPhase.QUEUED:
             return False
         turn.is_one_way = False
-        self._router.cancel(self._caller, (number,))
+        self._router.cancellation.cancel(self._caller, (number,))
         self._done.pop(number, None)
         self._reads.pop(number, None)
         return True
@@ -272,7 +272,7 @@ class WorkflowRunner:
         """Cancels the call that a turn has passed on to another actor, because the original caller no longer waits."""
         if self._routed.pop(-turn.number, None) is not None:
             self._replies.reply(turn, "", b"")
-            self._router.cancel(self._caller, (-turn.number,))
+            self._router.cancellation.cancel(self._caller, (-turn.number,))
 
     def _settle(self) -> None:
         """Handles the replies to the node's own calls."""

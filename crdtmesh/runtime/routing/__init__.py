@@ -2,7 +2,7 @@
 
 Callers need not know where an actor runs (location transparency, as in Orleans). A remote call goes as follows:
 
-1. The caller's node admits the call and computes its target (`router`, `registry.placement`).
+1. The caller's node admits the call and computes its target (`router`, `validation`, `registry.placement`).
 2. That node sends the call to the peer in a batch (`peers`, `peer_codec`).
 3. The peer activates the actor if necessary (`lifecycle`), runs the turn, and sends the reply back.
 
@@ -13,5 +13,5 @@ Invariants:
   `unknown`.
 - Each queue has a size limit or a deadline.
 
-Read `router` first.
+`cancellation` ends calls that time out or are cancelled. Read `router` first.
 """

@@ -5,38 +5,35 @@ chooses its target. If the target disappears before the call is dispatched, beca
 definition changes, the call is placed again. A dispatched call is placed again only if a peer declines it without
 running it, because that peer has no host for the actor or is shutting down.
 
-The module is long because each way of losing a target is handled next to the rule that chose the target.
+`validation` fails invalid calls, and `cancellation` ends calls that have timed out or were cancelled.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, JOB_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import (
     NODE_METADATA,
     OPERATION_METADATA,
-    READ_LEVEL_METADATA,
     WRITE_LEVEL_METADATA,
-    LevelInvalid,
     level_in,
 )
-from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.replication.state.operation_ids import check_operation_id
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
-from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind, check_name
-from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
-from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, RESTORE, CallExtra
+from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, NOWHERE, Place, Site
-from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Turn
-from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
+from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Host, Turn
+from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
-from crdtmesh.runtime.routing.unplaced import Unplaced
+from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
+from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
 from crdtmesh.runtime.state.state_lineage import NO_STAMP
 from crdtmesh.runtime.turns.dispatch import Turns
@@ -44,21 +41,13 @@ from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
 
-# The keys of a call's metadata that the node itself validates and interprets when the call arrives.
-_TERMS: Final = frozenset({WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA})
-
-# Size of the cache of "unknown actor" messages, of at most 1 kB each. With the cache, a client that calls a wrong name
-# in a loop costs one dictionary lookup per call instead of a search for similar names.
-UNKNOWN_MESSAGES_MAX: Final = 256
-
-_RIGHTS_AWAITED: Final = "this node is about to take back rights of the counter that its last run held; try again"
-
 
 class Router:
-    """Accepts calls, routes each to a local host or a peer, and fails them when their deadline passes.
+    """Accepts calls, and routes each to a local host or a peer.
 
     Attributes:
-        awaits_host: the node is starting its own host, which may declare actors that are still unknown.
+        validator: checks the actor and action of a call.
+        cancellation: times out and cancels calls.
         is_draining: the node is shutting down, and admits only its own calls.
     """
 
@@ -87,9 +76,8 @@ class Router:
         self._deadlines = turns.deadlines
         self._numbers = turns.numbers
         self._lifecycle = lifecycle
-        self._unknown_messages: dict[ActorAddress, str] = {}
-        self._unblocked: list[Activation] = []
-        self.awaits_host = kernel.options.awaits_host
+        self.validator = Validator(kernel, replies, turns.state_access, instances)
+        self.cancellation = CallCancellation(kernel, replies, turns, routes, lifecycle)
         self.is_draining = False
 
     # --- in
@@ -116,8 +104,8 @@ class Router:
         if call_id in caller.calls or is_refused or len(self._live) >= options.calls_max:
             self._refuse(caller, call_id)
             return None
-        terms = None if (extra := call[6]) is None or _TERMS.isdisjoint(extra.metadata) else extra
-        if terms is not None and (problem := _problem(terms)) is not None:
+        terms = None if (extra := call[6]) is None or TERMS.isdisjoint(extra.metadata) else extra
+        if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)
             return None
         timeout_ms = call[5] or options.timeout_default_ms
@@ -248,7 +236,7 @@ class Router:
         """
         turn.activation = None
         if not self._unplaced.wait(turn, now_ns):
-            self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, _RIGHTS_AWAITED)
+            self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, RIGHTS_AWAITED)
 
     # --- placement
 
@@ -281,15 +269,22 @@ class Router:
         elif place.site is Site.NOWHERE or host is None:
             if not (_may_wait(turn, place) and self._unplaced.wait(turn, now_ns)):
                 self._place_nowhere(turn, definition, place.peer, now_ns)
-        elif self._decide_kind(turn, host.definition(address) if activation is None else activation.definition):
-            if activation is None:
-                activation = self._lifecycle.activate(host.definition(address), host, now_ns=now_ns)
-            if activation is None:
-                self._refuse_activation(turn)
-            else:
-                self.enqueue(activation, turn, now_ns=now_ns)
-                if turn.kind is TurnKind.RESTORE:
-                    self._lifecycle.settle_drained(now_ns=now_ns)
+        else:
+            self._place_here(turn, host, activation, now_ns)
+
+    def _place_here(self, turn: Turn, host: Host, activation: Activation | None, now_ns: int) -> None:
+        """Queues a turn at its actor's activation, which is created on `host` if there is none."""
+        definition = host.definition(turn.call[1]) if activation is None else activation.definition
+        if not self.validator.decide_kind(turn, definition):
+            return
+        if activation is None:
+            activation = self._lifecycle.activate(definition, host, now_ns=now_ns)
+        if activation is None:
+            self._refuse_activation(turn)
+        else:
+            self.enqueue(activation, turn, now_ns=now_ns)
+            if turn.kind is TurnKind.RESTORE:
+                self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
         """Routes a topic's message that is addressed to one host of its subscriber. Returns False for other calls."""
@@ -306,7 +301,7 @@ class Router:
         if host is None:
             message = f"a consumer of {address} at node {turn.node[:64]} has gone"
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
-        elif self._decide_kind(turn, host.definition(address)):
+        elif self.validator.decide_kind(turn, host.definition(address)):
             activation = self._lifecycle.consumer(host.definition(address), host, now_ns=now_ns)
             if activation is None:
                 self._refuse_activation(turn)
@@ -318,15 +313,16 @@ class Router:
         """Returns True if a turn must not be sent to a host or peer now, after doing one of three things with it.
 
         A query of a projection's SQL view is passed to `Need.VIEW`. A local call of an unknown actor is queued while
-        the node waits for its own host to connect. An invalid call is failed (`refuses_unknown`).
+        the node waits for its own host to connect. An invalid call is failed (`Validator.refuses_unknown`).
         """
         if self._kernel.view_tables and self._is_view(turn, address):
             self._kernel.delegate(Need.VIEW, turn, now_ns)
             return True
         is_ours = turn.caller is not None and turn.caller.peer is None
-        if self.awaits_host and is_ours and not self._is_known(address) and self._unplaced.wait(turn, now_ns):
+        validator = self.validator
+        if validator.awaits_host and is_ours and not validator.is_known(address) and self._unplaced.wait(turn, now_ns):
             return True
-        return self.refuses_unknown(turn, address)
+        return validator.refuses_unknown(turn, address)
 
     def _is_view(self, turn: Turn, address: ActorAddress) -> bool:
         """Whether a turn calls a projection's SQL view. As in Spawn, an action of the same name takes precedence."""
@@ -335,37 +331,6 @@ class Router:
             return False
         offer = self._hosts.definition(address) or self._remote_offers.offer(address)
         return offer is None or turn.call[2] not in offer.actions
-
-    def _is_known(self, address: ActorAddress) -> bool:
-        """Returns True if a live peer hosts the actor, or a local host declares or once declared it."""
-        return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
-
-    def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
-        """Fails a turn that has an unknown actor, or an invalid name, node or operation id. Returns True if it did."""
-        if not self._is_known(address):
-            if self.awaits_host:
-                message = (
-                    f"actor {address} is unknown so far: the host of node {self._placement.node} has not connected"
-                )
-                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
-            else:
-                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, self._unknown(address))
-            return True
-        if address.parent:
-            try:
-                check_name("actor", address.name)
-            except RegistrationRefused as error:
-                self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
-                return True
-        if turn.node and (problem := self._is_not_at(turn.node, address)):
-            self._replies.fail(turn, *problem)
-            return True
-        if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
-            self._turns.state_access.refuse_id(
-                turn
-            )  # check here, because a peer cannot tell that the call came from a client
-            return True
-        return False
 
     def _refuse_activation(self, turn: Turn) -> None:
         count = self._options.activations_max
@@ -383,17 +348,8 @@ class Router:
             self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, problem)
             return
         is_job = JOB_METADATA in extra.metadata
-        if not turn.is_clients_own or not self.refuses_action(turn, () if is_job else READ_ACTIONS):
+        if not turn.is_clients_own or not self.validator.refuses_action(turn, () if is_job else READ_ACTIONS):
             self._kernel.delegate(Need.SUBMIT if is_job else Need.LATER, turn, now_ns)
-
-    def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
-        """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
-        offer = self._hosts.definition(turn.call[1]) or self._remote_offers.offer(turn.call[1])
-        assert offer is not None
-        if turn.call[2] in offer.actions or turn.call[2] in reads:
-            return False
-        self._refuse_action(turn, offer.actions)
-        return True
 
     def owns(self, address: ActorAddress) -> bool:
         """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
@@ -431,50 +387,12 @@ class Router:
         is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
-    def _is_not_at(self, node: str, address: ActorAddress) -> tuple[ErrorCode, Outcome, str] | None:
-        """Returns why an actor cannot be called at the node that the caller chose; None if it can."""
-        offer = self._hosts.definition(address) or self._remote_offers.offer(address)
-        if offer is not None and offer.state is StateKind.OPAQUE:
-            message = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
-            return ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message
-        own = [self._placement.node] if self._hosts.has_host(address) else []
-        nodes = [*own, *self._remote_offers.nodes(address)]
-        if node in nodes:
-            return None
-        message = (
-            f"node {node[:64]!r} has no host of actor {address}; nodes with a host: {', '.join(nodes[:8]) or 'none'}"
-        )
-        return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
-
     def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
         """Returns where a turn runs if its caller has named the node to run it on."""
         if turn.node == self._placement.node:
             return LOCAL if has_local_host else NOWHERE
         is_reachable = turn.node in self._routes.reachable and turn.node not in turn.tried
         return Place(Site.PEER if is_reachable else Site.NOWHERE, turn.node)
-
-    def _decide_kind(self, turn: Turn, definition: ActorDefinition) -> bool:
-        """Sets `turn.kind` from its action. If the action is unknown, fails the turn and returns False."""
-        action = turn.call[2]
-        if action in definition.actions:
-            turn.kind = TurnKind.HANDLER
-        elif action in READ_ACTIONS and not definition.answers_reads:
-            turn.kind = TurnKind.READ
-        elif action == RESTORE and turn.caller is not None and turn.caller.id is None:
-            # Only nodes may reset a state to a saved revision. A client that calls this name gets "unknown action".
-            turn.kind = TurnKind.RESTORE
-        else:
-            self._refuse_action(turn, definition.actions)
-            return False
-        return True
-
-    def _refuse_action(self, turn: Turn, actions: Iterable[str]) -> None:
-        # Uses Spawn's error text, which the users of its SDKs know, and adds a hint.
-        action = turn.call[2]
-        shown = action[:256] if action.isprintable() else ascii(action[:256])[1:-1]
-        message = f"Action [{shown}] not found for Actor [{turn.call[1].name}]"
-        message += hint(action, sorted(actions))
-        self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
 
     def _place_nowhere(self, turn: Turn, definition: ActorDefinition | None, owner: str, now_ns: int) -> None:
         """Fails a turn that has no reachable host. A built-in read of a CRDT state is answered by this node instead."""
@@ -523,29 +441,6 @@ class Router:
                 self._unplaced.accept(turn, now_ns)
             self._place(turn, now_ns)
 
-    def _unknown(self, address: ActorAddress) -> str:
-        message = self._unknown_messages.get(address)
-        if message is None:
-            # Uses Spawn's error text, and adds a hint.
-            message = f"Actor {address.name[:256]!r} not found on ActorSystem {address.system[:256]!r}"
-            message += self._hint(address)
-            if len(self._unknown_messages) >= UNKNOWN_MESSAGES_MAX:
-                self._unknown_messages.clear()
-            self._unknown_messages[address] = message
-        return message
-
-    def _hint(self, address: ActorAddress) -> str:
-        """Returns the suffix for an "unknown actor" message, which suggests a similar actor or system name."""
-        known = [*self._hosts.names(address.system), *self._remote_offers.names(address.system)]
-        if known:
-            return hint(address.name, known)
-        nearest = nearest_name(address.system, sorted({*self._hosts.systems(), *self._remote_offers.systems()}))
-        return "; no actor of that system is known" + (f", did you mean system {nearest!r}?" if nearest else "")
-
-    def names_changed(self) -> None:
-        """Clears the cached "unknown actor" messages, because the set of known actors has changed."""
-        self._unknown_messages.clear()
-
     def retry(self, *, now_ns: int) -> None:
         """Tries again to route the calls that had no reachable host or peer, and whose next attempt is due."""
         self.place_again(self._unplaced.due(now_ns), now_ns=now_ns)
@@ -563,89 +458,6 @@ class Router:
     def next_retry_ns(self) -> int | None:
         """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
-
-    # --- deadlines and cancellation
-
-    def expire(self, *, now_ns: int) -> None:
-        """Reports a timeout for each call whose deadline has passed."""
-        for turn in self._deadlines.due(now_ns):
-            if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
-                continue
-            if not turn.is_wanted:
-                if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
-                    self._abandon(turn)
-                continue
-            if turn.phase is TurnPhase.QUEUED:
-                self._take_out(turn)
-                message = "the deadline passed before the call reached a host"
-                if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
-                    message = _RIGHTS_AWAITED
-                elif turn.place_until_ns and turn.activation is None:
-                    message += "; no host of its actor was reachable"
-                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            elif turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ:
-                message = "the deadline passed before the state could be read"
-                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            else:
-                message = "the deadline passed; the call may have had its effect, or still get it"
-                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
-                self._abandon(turn)
-        self._resume_unblocked()
-
-    def detach_one_way(self, caller: Caller) -> None:
-        """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
-        for turn in [turn for turn in caller.calls.values() if turn.is_one_way]:
-            del caller.calls[turn.id]
-            turn.caller = None
-
-    def cancel(self, caller: Caller, ids: Iterable[int]) -> None:
-        """Cancels a caller's calls. Ids that are not in flight are ignored."""
-        for call_id in ids:
-            turn = caller.calls.pop(call_id, None)
-            if turn is None:
-                continue
-            turn.caller = None
-            if turn.phase is TurnPhase.QUEUED:
-                self._take_out(turn)
-                turn.phase = TurnPhase.DONE
-                del self._live[turn.number]
-            else:
-                self._abandon(turn)
-        self._resume_unblocked()
-
-    def _take_out(self, turn: Turn) -> None:
-        """Takes a queued turn out of its mailbox; a turn queued for a peer is skipped when it is sent."""
-        activation = turn.activation
-        if activation is not None:
-            if activation.runs_concurrently and activation.mailbox[0] is turn:
-                self._unblocked.append(activation)
-            activation.mailbox.remove(turn)
-
-    def _resume_unblocked(self) -> None:
-        """Starts the calls that were queued after a call that ended while it waited for its action's concurrency limit.
-
-        They may be calls of another action, which need not wait until a running turn ends.
-        """
-        while self._unblocked:
-            self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)
-            self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
-
-    def _abandon(self, turn: Turn) -> None:
-        """Notifies a turn's host or peer that the caller has stopped waiting, or cancels the turn's pipe or forward.
-
-        A host's result is still applied. A turn that was sent to a peer ends at once.
-        """
-        if turn.phase is TurnPhase.HELD:
-            self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)
-        if turn.phase is not TurnPhase.DISPATCHED:
-            return
-        if turn.activation is not None:
-            self._turns.columns(turn.activation.host).cancelled.append(turn.number)
-            self._turns.watch(turn)
-        else:
-            self._routes.cancel(turn)
-            turn.phase = TurnPhase.DONE
-            del self._live[turn.number]
 
 
 def _is_durable_effect(turn: Turn) -> bool:
@@ -679,18 +491,3 @@ def _may_wait(turn: Turn, place: Place) -> bool:
         return turn.is_one_way
     is_accepted = turn.is_one_way and (caller.is_node or turn.place_until_ns > 0)
     return bool(place.peer) or (is_accepted and caller.peer is None)
-
-
-def _problem(extra: CallExtra) -> str | None:
-    """Returns why a call's consistency level or operation id is invalid, or None. Neither may be ignored silently."""
-    for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA):
-        try:
-            level_in(extra.metadata, name)
-        except LevelInvalid as error:
-            return f"{name}: {error}"
-    if OPERATION_METADATA in extra.metadata:
-        try:
-            check_operation_id(extra.metadata[OPERATION_METADATA])
-        except LimitExceeded as excess:
-            return f"{OPERATION_METADATA}: {excess}"
-    return None

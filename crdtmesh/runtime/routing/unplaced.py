@@ -34,6 +34,8 @@ A failed node's actors move only once it is declared dead, which usually takes 5
 the suspicion. Callers can set a shorter deadline.
 """
 
+RIGHTS_AWAITED: Final = "this node is about to take back rights of the counter that its last run held; try again"
+
 
 class Unplaced:
     """The calls that wait for a host or peer that can run them, ordered by the time of the next attempt to find one."""

@@ -229,7 +229,7 @@ class Attempts:
         return [attempt.job.id for attempt in attempts]
 
     def _stop(self, attempt: Attempt) -> None:
-        self._router.cancel(self._caller, (attempt.turn.id,))
+        self._router.cancellation.cancel(self._caller, (attempt.turn.id,))
         self._remove(attempt)
 
     def _remove(self, attempt: Attempt) -> None:

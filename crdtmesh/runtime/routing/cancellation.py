@@ -1,0 +1,112 @@
+"""Ends calls early, because their deadline has passed or their caller has cancelled them.
+
+A call that is still queued is removed and never runs. If a host has the call, the host is notified, but its result is
+still applied. `registry.phases` lists the outcome of a timeout in each phase.
+"""
+
+from collections.abc import Iterable
+
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.registry.records import Activation, Caller, Turn
+from crdtmesh.runtime.routing.lifecycle import Lifecycle
+from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED
+from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.replies import Replies
+
+
+class CallCancellation:
+    """Times out and cancels the calls of one node."""
+
+    def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, routes: PeerCalls, lifecycle: Lifecycle) -> None:
+        self._kernel = kernel
+        self._live = kernel.live
+        self._replies = replies
+        self._turns = turns
+        self._deadlines = turns.deadlines
+        self._routes = routes
+        self._lifecycle = lifecycle
+        self._unblocked: list[Activation] = []
+
+    def expire(self, *, now_ns: int) -> None:
+        """Reports a timeout for each call whose deadline has passed."""
+        for turn in self._deadlines.due(now_ns):
+            if turn.deadline_ns > now_ns:  # its timeout restarted when it was dispatched
+                continue
+            if not turn.is_wanted:
+                if turn.is_void:  # its caller has already got `undone`, but the host may still hang on it
+                    self._abandon(turn)
+                continue
+            if turn.phase is TurnPhase.QUEUED:
+                self._take_out(turn)
+                message = "the deadline passed before the call reached a host"
+                if turn.place_until_ns and self._kernel.awaits_rights(turn.call[1]):
+                    message = RIGHTS_AWAITED
+                elif turn.place_until_ns and turn.activation is None:
+                    message += "; no host of its actor was reachable"
+                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+            elif turn.phase is TurnPhase.READ_PENDING or turn.kind is TurnKind.READ:
+                message = "the deadline passed before the state could be read"
+                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
+            else:
+                message = "the deadline passed; the call may have had its effect, or still get it"
+                self._replies.report_failure(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
+                self._abandon(turn)
+        self._resume_unblocked()
+
+    def detach_one_way(self, caller: Caller) -> None:
+        """Detaches the one-way calls of a caller that has disconnected, so that they still run."""
+        for turn in [turn for turn in caller.calls.values() if turn.is_one_way]:
+            del caller.calls[turn.id]
+            turn.caller = None
+
+    def cancel(self, caller: Caller, ids: Iterable[int]) -> None:
+        """Cancels a caller's calls. Ids that are not in flight are ignored."""
+        for call_id in ids:
+            turn = caller.calls.pop(call_id, None)
+            if turn is None:
+                continue
+            turn.caller = None
+            if turn.phase is TurnPhase.QUEUED:
+                self._take_out(turn)
+                turn.phase = TurnPhase.DONE
+                del self._live[turn.number]
+            else:
+                self._abandon(turn)
+        self._resume_unblocked()
+
+    def _take_out(self, turn: Turn) -> None:
+        """Takes a queued turn out of its mailbox; a turn queued for a peer is skipped when it is sent."""
+        activation = turn.activation
+        if activation is not None:
+            if activation.runs_concurrently and activation.mailbox[0] is turn:
+                self._unblocked.append(activation)
+            activation.mailbox.remove(turn)
+
+    def _resume_unblocked(self) -> None:
+        """Starts the calls that were queued after a call that ended while it waited for its action's concurrency limit.
+
+        They may be calls of another action, which need not wait until a running turn ends.
+        """
+        while self._unblocked:
+            self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)
+            self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
+
+    def _abandon(self, turn: Turn) -> None:
+        """Notifies a turn's host or peer that the caller has stopped waiting, or cancels the turn's pipe or forward.
+
+        A host's result is still applied. A turn that was sent to a peer ends at once.
+        """
+        if turn.phase is TurnPhase.HELD:
+            self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)
+        if turn.phase is not TurnPhase.DISPATCHED:
+            return
+        if turn.activation is not None:
+            self._turns.columns(turn.activation.host).cancelled.append(turn.number)
+            self._turns.watch(turn)
+        else:
+            self._routes.cancel(turn)
+            turn.phase = TurnPhase.DONE
+            del self._live[turn.number]

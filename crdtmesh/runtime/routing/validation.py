@@ -1,0 +1,169 @@
+"""Validates calls: fails a call whose actor, action, node, consistency level or operation id is invalid.
+
+All these failures are `not_applied`. The messages for an unknown actor or action suggest a similar name.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from crdtmesh.common.levels import (
+    NODE_METADATA,
+    OPERATION_METADATA,
+    READ_LEVEL_METADATA,
+    WRITE_LEVEL_METADATA,
+    LevelInvalid,
+    level_in,
+)
+from crdtmesh.replication.errors import LimitExceeded
+from crdtmesh.replication.state.operation_ids import check_operation_id
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import READ_ACTIONS, ActorDefinition, StateKind, check_name
+from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
+from crdtmesh.runtime.messages import RESTORE, CallExtra
+from crdtmesh.runtime.registry.instances import Instances
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnKind
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.remote_offers import hint, nearest_name
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.state_access import StateAccess
+
+# The keys of a call's metadata that the node itself validates and interprets when the call arrives.
+TERMS: Final = frozenset({WRITE_LEVEL_METADATA, READ_LEVEL_METADATA, OPERATION_METADATA, NODE_METADATA})
+
+# Size of the cache of "unknown actor" messages, of at most 1 kB each. With the cache, a client that calls a wrong name
+# in a loop costs one dictionary lookup per call instead of a search for similar names.
+UNKNOWN_MESSAGES_MAX: Final = 256
+
+
+class Validator:
+    """Checks calls against the actors that local hosts and other nodes declare.
+
+    Attributes:
+        awaits_host: the node is starting its own host, which may declare actors that are still unknown.
+    """
+
+    def __init__(self, kernel: Kernel, replies: Replies, state_access: StateAccess, instances: Instances) -> None:
+        self._placement = kernel.placement
+        self._replies = replies
+        self._state_access = state_access
+        self._instances = instances
+        self._hosts = instances.hosts
+        self._remote_offers = instances.remote_offers
+        self._unknown_messages: dict[ActorAddress, str] = {}
+        self.awaits_host = kernel.options.awaits_host
+
+    def is_known(self, address: ActorAddress) -> bool:
+        """Returns True if a live peer hosts the actor, or a local host declares or once declared it."""
+        return self._hosts.definition(address) is not None or self._remote_offers.offer(address) is not None
+
+    def refuses_unknown(self, turn: Turn, address: ActorAddress) -> bool:
+        """Fails a turn that has an unknown actor, or an invalid name, node or operation id. Returns True if it did."""
+        if not self.is_known(address):
+            if self.awaits_host:
+                message = (
+                    f"actor {address} is unknown so far: the host of node {self._placement.node} has not connected"
+                )
+                self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+            else:
+                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, self._unknown(address))
+            return True
+        if address.parent:
+            try:
+                check_name("actor", address.name)
+            except RegistrationRefused as error:
+                self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
+                return True
+        if turn.node and (problem := self._is_not_at(turn.node, address)):
+            self._replies.fail(turn, *problem)
+            return True
+        if turn.operation_id and turn.is_clients_own and not self._instances.has_state(address):
+            # Checked here, because a peer cannot tell that the call came from a client.
+            self._state_access.refuse_id(turn)
+            return True
+        return False
+
+    def _is_not_at(self, node: str, address: ActorAddress) -> tuple[ErrorCode, Outcome, str] | None:
+        """Returns why an actor cannot be called at the node that the caller chose; None if it can."""
+        offer = self._hosts.definition(address) or self._remote_offers.offer(address)
+        if offer is not None and offer.state is StateKind.OPAQUE:
+            message = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
+            return ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message
+        own = [self._placement.node] if self._hosts.has_host(address) else []
+        nodes = [*own, *self._remote_offers.nodes(address)]
+        if node in nodes:
+            return None
+        message = (
+            f"node {node[:64]!r} has no host of actor {address}; nodes with a host: {', '.join(nodes[:8]) or 'none'}"
+        )
+        return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
+
+    def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
+        """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
+        offer = self._hosts.definition(turn.call[1]) or self._remote_offers.offer(turn.call[1])
+        assert offer is not None
+        if turn.call[2] in offer.actions or turn.call[2] in reads:
+            return False
+        self._refuse_action(turn, offer.actions)
+        return True
+
+    def decide_kind(self, turn: Turn, definition: ActorDefinition) -> bool:
+        """Sets `turn.kind` from its action. If the action is unknown, fails the turn and returns False."""
+        action = turn.call[2]
+        if action in definition.actions:
+            turn.kind = TurnKind.HANDLER
+        elif action in READ_ACTIONS and not definition.answers_reads:
+            turn.kind = TurnKind.READ
+        elif action == RESTORE and turn.caller is not None and turn.caller.id is None:
+            # Only nodes may reset a state to a saved revision. A client that calls this name gets "unknown action".
+            turn.kind = TurnKind.RESTORE
+        else:
+            self._refuse_action(turn, definition.actions)
+            return False
+        return True
+
+    def _refuse_action(self, turn: Turn, actions: Iterable[str]) -> None:
+        # Uses Spawn's error text, which the users of its SDKs know, and adds a hint.
+        action = turn.call[2]
+        shown = action[:256] if action.isprintable() else ascii(action[:256])[1:-1]
+        message = f"Action [{shown}] not found for Actor [{turn.call[1].name}]"
+        message += hint(action, sorted(actions))
+        self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
+
+    def names_changed(self) -> None:
+        """Clears the cached "unknown actor" messages, because the set of known actors has changed."""
+        self._unknown_messages.clear()
+
+    def _unknown(self, address: ActorAddress) -> str:
+        message = self._unknown_messages.get(address)
+        if message is None:
+            # Uses Spawn's error text, and adds a hint.
+            message = f"Actor {address.name[:256]!r} not found on ActorSystem {address.system[:256]!r}"
+            message += self._hint(address)
+            if len(self._unknown_messages) >= UNKNOWN_MESSAGES_MAX:
+                self._unknown_messages.clear()
+            self._unknown_messages[address] = message
+        return message
+
+    def _hint(self, address: ActorAddress) -> str:
+        """Returns the suffix for an "unknown actor" message, which suggests a similar actor or system name."""
+        known = [*self._hosts.names(address.system), *self._remote_offers.names(address.system)]
+        if known:
+            return hint(address.name, known)
+        nearest = nearest_name(address.system, sorted({*self._hosts.systems(), *self._remote_offers.systems()}))
+        return "; no actor of that system is known" + (f", did you mean system {nearest!r}?" if nearest else "")
+
+
+def terms_problem(extra: CallExtra) -> str | None:
+    """Returns why a call's consistency level or operation id is invalid, or None. Neither may be ignored silently."""
+    for name in (WRITE_LEVEL_METADATA, READ_LEVEL_METADATA):
+        try:
+            level_in(extra.metadata, name)
+        except LevelInvalid as error:
+            return f"{name}: {error}"
+    if OPERATION_METADATA in extra.metadata:
+        try:
+            check_operation_id(extra.metadata[OPERATION_METADATA])
+        except LimitExceeded as excess:
+            return f"{OPERATION_METADATA}: {excess}"
+    return None
