@@ -30,6 +30,7 @@ from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.in_doubt_writes import InDoubtWrites
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.state_access import StateEncoder
 from gossip.timers import Timers
 
@@ -70,10 +71,11 @@ class Parts:
         self.messages = DurableMessages(kernel, self.channels, self.instances)
         self.outbox = OutboxCalls(kernel, self.instances, self.messages)
         self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
+        self.responses = Responses(kernel, self.replies, self.turns)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
         self.routes = PeerCalls(kernel, self.replies)
         self.messages.linked = self.routes.reachable
-        self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.instances)
+        self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.responses, self.instances)
         self.router = Router(
             kernel,
             lifecycle=self.lifecycle,
@@ -102,6 +104,7 @@ class Parts:
             routes=self.routes,
             replies=self.replies,
             turns=self.turns,
+            responses=self.responses,
             lifecycle=self.lifecycle,
             workflows=self.workflows,
         )

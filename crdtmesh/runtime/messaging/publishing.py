@@ -38,6 +38,7 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast, Workflow
 
@@ -78,6 +79,7 @@ class Publishing:
         routes: PeerCalls,
         replies: Replies,
         turns: Turns,
+        responses: Responses,
         lifecycle: Lifecycle,
         workflows: WorkflowRunner,
     ) -> None:
@@ -88,6 +90,7 @@ class Publishing:
         self._routes = routes
         self._replies = replies
         self._turns = turns
+        self._responses = responses
         self._lifecycle = lifecycle
         self._workflows = workflows
         self._batches = MessageBatches(kernel, channels, replies)
@@ -278,9 +281,9 @@ class Publishing:
 
     def _apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
         now_ns, turns = self._kernel.now_ns, self._turns
-        turns.answered(host, answers, now_ns=now_ns)
+        self._responses.answered(host, answers, now_ns=now_ns)
         if failures:
-            turns.failed(host, failures, now_ns=now_ns)
+            self._responses.failed(host, failures, now_ns=now_ns)
         if host.blocked:
             turns.unblock(host, now_ns=now_ns)
         if turns.drained:

@@ -26,6 +26,7 @@ from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.state.opaque_state import NO_STATE
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.responses import Responses
 from crdtmesh.runtime.turns.state_access import LOAD_TIMEOUT_NS
 
 MS_NS: Final = 1_000_000
@@ -53,13 +54,16 @@ class Lifecycle:
         evicted_count: number of activations that were evicted before their idle timeout.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies, turns: Turns, instances: Instances) -> None:
+    def __init__(
+        self, kernel: Kernel, replies: Replies, turns: Turns, responses: Responses, instances: Instances
+    ) -> None:
         self._kernel = kernel
         self._activations_max = kernel.options.activations_max
         self._overdue_ns = kernel.options.overdue_max_ms * MS_NS
         self._placement = kernel.placement
         self._replies = replies
         self._turns = turns
+        self._responses = responses
         self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
@@ -188,7 +192,7 @@ class Lifecycle:
         if problem is None:
             activation.claim.confirm(activation.claim.asked_ns, now_ns)
         if activation.late_answers:
-            self._turns.answered_late(activation, problem, now_ns=now_ns)
+            self._responses.answered_late(activation, problem, now_ns=now_ns)
             self._turns.unblock(activation.host, now_ns=now_ns)
             self.settle_drained(now_ns=now_ns)
         if activation.phase is not Phase.LOADING:

@@ -5,7 +5,7 @@ CASPaxos (Rystsov), and durable effects use a transactional outbox. A normal tur
 
 1. For an opaque state, the activation gets a ballot and the state from a majority (`state_access`).
 2. The node sends the host the state, if the host's copy is stale, and then the turn (`dispatch`, `host_copies`).
-3. The host returns a result with operations or a new state, and the node writes them (`results`).
+3. The host returns a result with operations or a new state, and the node writes them (`responses`, `results`).
 4. Once the write has reached its consistency level, the caller gets the reply and the effects start (`replies`).
 
 Invariants:

@@ -1,4 +1,4 @@
-"""Dispatches turns to hosts and handles their results, by the following rules for each activation.
+"""Dispatches turns to hosts. Together with `responses`, it follows these rules for each activation.
 
 1. Turns run on a *view*, a snapshot of the state that is open only while turns are in flight. The first turn opens it.
    If the host's copy of the state differs from the view, a `StateUpdate` is sent before the turn.
@@ -19,13 +19,11 @@
    no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
    not dispatched again. The id is recorded in the same replication event as the turn's changes.
 
-`runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines. The module is long because
-these rules depend on each other.
+`runtime.Runtime` drives this module, and `routing` handles placement and expired deadlines.
 """
 
 import itertools
-from collections.abc import Callable, Iterable, Mapping
-from types import MappingProxyType
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from crdtmesh.common.call_metadata import CONSUMER_METADATA, FOLD_METADATA
@@ -37,14 +35,10 @@ from crdtmesh.runtime.messages import (
     NOOP_URL,
     STATE_CHANGED,
     CallExtra,
-    CallFailure,
     HostId,
-    Operations,
     StateUpdate,
     TurnColumns,
-    TurnEffects,
 )
-from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import LifecycleEvent, Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import STALE, Activation, Host, Turn
@@ -65,27 +59,13 @@ MS_NS: Final = 1_000_000
 # larger state, decoding is mostly a copy of its bytes, so the cache would use much memory and save little time.
 _LATEST_BYTES_MAX: Final = 4_096
 
-# Hosts get timeouts in whole milliseconds, so a host's deadline may be this much earlier than the node's.
-_ROUNDED_NS: Final = 1_000_000
-
-# Error codes that report a problem with the host instead of the handler, and the outcome that each implies.
-_HOST_PROBLEMS: Final[Mapping[int, Outcome]] = MappingProxyType(
-    {
-        ErrorCode.NO_HOST: Outcome.NOT_APPLIED,
-        ErrorCode.INVALID_REQUEST: Outcome.NOT_APPLIED,
-        ErrorCode.HOST_LOST: Outcome.UNKNOWN,
-        ErrorCode.TIMEOUT: Outcome.UNKNOWN,
-    }
-)
-
 
 class Turns:
-    """Dispatches turns to hosts and applies their results.
+    """Starts the turns in the mailboxes of actors, and sends them to hosts.
 
     Attributes:
         numbers: the source of turn numbers.
         drained: draining activations that have no turn in flight any more. `Lifecycle` ends them.
-        answers_unasked: number of results for turns that the host did not have, such as duplicates from a faulty host.
         results: applies the results of hosts to the state.
         overdue: deadlines for turns whose reply nobody awaits. `Lifecycle` abandons a turn that is still running by
             then.
@@ -119,7 +99,6 @@ class Turns:
         }
         self._dirty: list[Host] = []
         self.drained: list[Activation] = []
-        self.answers_unasked = 0
 
     # --- to the host
 
@@ -210,7 +189,7 @@ class Turns:
             return False
         assert turn.update is not None
         self.state_access.apply(turn, turn.update, activation, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
-        self._queue_fold(activation, now_ns)
+        self.queue_fold(activation, now_ns)
         return True
 
     def _stop(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
@@ -380,145 +359,9 @@ class Turns:
             host.out = None
             self._dirty.remove(host)
 
-    # --- from the host
+    # --- after a turn
 
-    def answered(self, host: Host, answers: Iterable[tuple[int, str, bytes, Operations]], *, now_ns: int) -> None:
-        """Handles the results of turns, in the order in which the host sent them."""
-        live, replies = self._live, self._replies
-        for number, type_url, payload, changes in answers:
-            turn, operations = live.get(number), changes
-            if turn is None or turn.phase is not TurnPhase.DISPATCHED:
-                self.answers_unasked += 1
-                continue
-            activation = turn.activation
-            if activation is None or activation.host is not host:
-                self.answers_unasked += 1
-                continue
-            is_preempted = activation.is_preempted
-            # A result must not overtake results that wait for a reload, because they would then overwrite its state.
-            if (activation.claim.fresh_until_ns <= now_ns or activation.late_answers) and not is_preempted:
-                if not activation.late_answers:
-                    self.state_access.load(activation, now_ns=now_ns)
-                activation.late_answers += ((number, type_url, payload, operations),)
-                continue
-            self._leave(activation, turn)
-            if turn.is_void:
-                self._end(turn)
-                self._advance(activation, now_ns)
-                continue
-            workflow = operations.workflow if isinstance(operations, TurnEffects) else None
-            has_effects = workflow is not None and turn.kind is not TurnKind.OWN and not is_preempted
-            if workflow is not None and has_effects and not self.results.take_workflow(activation, turn, workflow):
-                self._advance(activation, now_ns)
-                continue
-            if turn.operation_id:
-                self.results.outbox.record_result(turn, type_url, payload, operations)
-            if is_preempted:
-                self.results.refuse_preempted(activation, turn)
-            elif activation.key is None:
-                if operations:
-                    self.results.end_stateless(activation, turn, operations, type_url, payload)
-                else:
-                    replies.reply(turn, type_url, payload)
-            elif not (operations or turn.operation_id) or self.results.apply(
-                activation, turn, operations, wall_ms=self._kernel.wall_ms
-            ):
-                self.results.show(activation, turn, type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
-            self._advance(activation, now_ns)
-
-    def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Handles the host's results that waited for a majority to reconfirm the ballot. A `problem` rejects them."""
-        answers, activation.late_answers = activation.late_answers, ()
-        if problem is None:
-            self.answered(activation.host, answers, now_ns=now_ns)
-            return
-        for number, *_ in answers:
-            turn = self._live.get(number)
-            if turn is None or turn.phase is not TurnPhase.DISPATCHED:
-                continue
-            self._leave(activation, turn)
-            if turn.is_void:
-                self._end(turn)
-            else:
-                self.results.refuse(activation, turn, *problem)
-            self._advance(activation, now_ns)
-
-    def failed(self, host: Host, failures: Iterable[tuple[int, str, int]], *, now_ns: int) -> None:
-        """Handles the turns that a host reports as failed. They do not change the state."""
-        for number, text, code in failures:
-            turn = self._live.get(number)
-            activation = None if turn is None else turn.activation
-            if (
-                turn is None
-                or activation is None
-                or turn.phase is not TurnPhase.DISPATCHED
-                or activation.host is not host
-            ):
-                self.answers_unasked += 1
-                continue
-            message = text[:HANDLER_MESSAGE_CHARS_MAX]
-            is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
-            if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
-                # The message may reveal earlier results that can still be refused, so it waits as a read-only result.
-                turn.failure = CallFailure(turn.id, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
-                activation.late_answers += ((number, "", b"", ()),)
-                continue
-            self._leave(activation, turn)
-            if turn.is_void:
-                self._end(turn)
-            elif code in _HOST_PROBLEMS:
-                self._replies.fail(turn, ErrorCode(code), _HOST_PROBLEMS[code], message)
-            elif code == ErrorCode.INVALID_OPERATION and activation.key is not None:
-                self.results.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
-            elif code == ErrorCode.UNKNOWN_ACTION:
-                self._replies.fail(turn, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
-            elif is_expired:  # the host skipped the turn
-                self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
-            elif activation.key is None:
-                self._replies.fail(turn, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
-            elif activation.is_preempted:
-                self.results.refuse_preempted(activation, turn)
-            else:
-                self.results.show_failure(
-                    activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=self._kernel.wall_ms
-                )
-            self._advance(activation, now_ns)
-
-    def _leave(self, activation: Activation, turn: Turn) -> None:
-        """Removes a turn that the host has answered from the turns in flight."""
-        in_flight = activation.in_flight
-        if in_flight[0] is turn:
-            in_flight.popleft()
-        else:
-            in_flight.remove(turn)
-        activation.host.turn_count -= 1
-
-    def _end(self, turn: Turn) -> None:
-        """Ends a turn that has no caller."""
-        assert turn.caller is None
-        turn.phase = TurnPhase.DONE
-        del self._live[turn.number]
-
-    def _advance(self, activation: Activation, now_ns: int) -> None:
-        """Continues after a turn has ended: answers the reads that waited for it, then starts the next turns."""
-        activation.used_ns = now_ns
-        in_flight = activation.in_flight
-        while in_flight and in_flight[0].phase is TurnPhase.READ_PENDING:
-            self._answer_pending_read(activation, in_flight.popleft(), now_ns)
-        if in_flight and in_flight[0].is_one_way:
-            in_flight[0].deadline_ns = now_ns + self._one_way_ns
-            self.deadlines.add(in_flight[0].deadline_ns, in_flight[0].number)
-        if not in_flight:
-            if activation.view is not None:
-                self.close_view(activation)
-            if activation.phase is Phase.DRAINING:
-                self.drained.append(activation)
-        if activation.archive is not None:
-            self._queue_fold(activation, now_ns)
-        if activation.mailbox:
-            self.pump(activation, now_ns=now_ns)
-
-    def _queue_fold(self, activation: Activation, now_ns: int) -> None:
+    def queue_fold(self, activation: Activation, now_ns: int) -> None:
         """If history events have expired, queues a turn in which the host computes the state after the last of them.
 
         That state is stored as a snapshot, which replaces these events.
@@ -538,19 +381,6 @@ class Turns:
             activation.is_blocked = False
             if activation.host is host and activation.phase is Phase.ACTIVE:
                 self.pump(activation, now_ns=now_ns)
-
-    # --- by the node itself
-
-    def _answer_pending_read(self, activation: Activation, turn: Turn, now_ns: int) -> None:
-        if turn.caller is None:
-            self._end(turn)
-        elif activation.claim.needs_reload or activation.is_preempted:
-            # The current state may have a higher ballot, which needs a reload. If the reload has already happened, the
-            # outdated view must be closed first, because the read would write it back under the new ballot.
-            turn.phase = TurnPhase.QUEUED
-            activation.mailbox.appendleft(turn)
-        else:
-            self.state_access.read_of(activation, turn, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
 
     def close_view(self, activation: Activation) -> None:
         """Closes the snapshot on which the last turns ran, and records which version of the state the host now has."""
