@@ -179,7 +179,9 @@ def parse_cron(expression: str, zone: str = "") -> CronTimes:
     try:
         first = times.after(0)
     except CronSimError as error:
-        why = f"{error}, or one that never comes; minute, hour, day, month and weekday expected, such as '0 6 * * *'"
+        # cronsim reports a day that its month does not have, such as 30 February, like any other invalid day.
+        problem = f"{error}, or a day that never comes" if "day-of-month" in str(error) else str(error)
+        why = f"{problem}; minute, hour, day, month and weekday expected, such as '0 6 * * *'"
         raise CronInvalid(f"cron {expression!r:.64}: {why}") from None
     if first is None:
         raise CronInvalid(f"cron {expression!r:.64}: never fires; there is no such day")

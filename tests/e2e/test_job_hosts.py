@@ -51,6 +51,11 @@ async def test_job_commands_work_on_a_real_node(nodes: Nodes) -> None:
     assert "cancelled at a\n" == cancelled.out
     assert "the job was cancelled" in (await crdtmesh("job", "long", endpoint=node.grpc)).err
     assert "not a dead letter" in (await crdtmesh("job", "long", "--retry", endpoint=node.grpc)).err
+    refused = await crdtmesh("job", "long", "--retry", "--format", "json", endpoint=node.grpc)
+    assert refused.err.startswith('{"error": ')
+    assert "had already ended" in (await crdtmesh("job", "order 7", "--cancel", endpoint=node.grpc)).err
+    await crdtmesh("submit", "test/echo", "echo", "film", "--id", "later", "--delay", "1h", endpoint=node.grpc)
+    assert "waiting at a\n" == (await crdtmesh("job", "later", endpoint=node.grpc)).out
     failing = ("submit", "test/echo", "fail", "never", "--id", "bad", "--priority", "-3", "--follow")
     assert "not started again" not in (await crdtmesh(*failing, endpoint=node.grpc)).err
     again = await crdtmesh(*failing, endpoint=node.grpc)

@@ -38,7 +38,7 @@ async def list_calls(client: Client, *, output: str, limit: int) -> None:
     head = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
     echo_table(head, [_row(call) for call in calls])
     if len(calls) < total:
-        echo(f"{len(calls)} of {total}; --limit says how many are shown", err=True)
+        echo(f"{len(calls)} of {total}; raise --limit to see more", err=True)
 
 
 def _row(call: KeptCall) -> tuple[str, ...]:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from crdtmesh.cli.actors.schedules import schedule
-from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, seconds, split_name
+from crdtmesh.cli.support.client import JsonCommand, client_command, other_system, split_name
+from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
 from crdtmesh.cli.support.node_types import types_for
 from crdtmesh.cli.support.values import typed
 from crdtmesh.common.terminal_text import json_text, visible
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 @click.argument("action")
 @click.argument("argument", metavar="[VALUE]", required=False)
 @click.option("--async", "is_async", is_flag=True, help="Return as soon as the call is queued, without its result.")
-@click.option("--at", metavar="TIME", help="Run the call at this time: ISO 8601, in local time unless it has a zone.")
-@click.option("--delay", metavar="TIME", help="Run the call after this delay: 90 (seconds), 15m, 12h, 7d.")
+@at_option
+@delay_option
 @click.option("--call-id", default="", metavar="ID", help="Make the call durable; crdtmesh calls cancel takes the id.")
 @click.option("--cron", metavar="TIMES", help="Run the call on a cron schedule: '0 6 * * *' is daily at six.")
 @click.option("--zone", metavar="ZONE", help="Time zone of --cron. Default: this machine's.")
@@ -143,12 +143,10 @@ async def _send(
     call_id: str,
 ) -> None:
     system, name, parent = actor
-    delay_s = None if delay is None else 0.0 if delay == "0" else seconds("--delay", delay)
+    time, delay_s = parse_due(at, delay)
     try:
-        # People write local time; the client needs a time zone.
-        time = None if at is None else datetime.fromisoformat(at).astimezone()
         await client.send(system, name, action, value, parent=parent, at=time, delay=delay_s, call_id=call_id)
     except ValueError as error:
         if str(error).startswith("call_id"):
             raise ConfigError(f"--call-id{str(error).removeprefix('call_id')}") from None
-        raise ConfigError(f"--at or --delay: {error}; a time is written 2030-12-31T18:00") from None
+        raise

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from crdtmesh.cli.support.client import client_command
+from crdtmesh.cli.support.client import client_command, fail
 from crdtmesh.cli.support.node_types import types_for
 from crdtmesh.common.terminal_text import json_text, visible
 from crdtmesh.sdk.entries.json_values import payload_json, unknown_type
@@ -36,7 +36,7 @@ async def command(
         raise click.UsageError("--cancel and --retry exclude each other")
     job: Any = client.job(job_id)
     if is_retried and not await job.retry():
-        raise click.ClickException(f"job {visible(job_id)} was not started again, because it is not a dead letter")
+        fail(f"job {job_id} was not started again, because it is not a dead letter", output=output)
     if is_followed and not is_cancelled:
         await follow(client, job, output=output)
         return
@@ -44,6 +44,8 @@ async def command(
     phase, error = state.phase, error_in(state) if state.phase == "failed" else None
     if is_cancelled and getattr(error, "reason", "") == "cancelled":
         phase, error = "cancelled", None
+    elif is_cancelled and phase in ("done", "failed") and output != "json":
+        click.echo(f"job {visible(job_id)} was not cancelled, because it had already ended", err=True)
     if error is not None:
         if state.traceback and output != "json":
             click.echo(f"attempt {state.attempt} at {visible(state.node)}:", err=True)

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import click
 
 from crdtmesh.cli.actors.job import follow
-from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
+from crdtmesh.cli.support.client import JsonCommand, client_command, seconds, split_name
+from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
 from crdtmesh.cli.support.values import typed
 from crdtmesh.common.terminal_text import visible
-from crdtmesh.errors import ConfigError
 
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 @click.option("--priority", type=int, default=0, help="Jobs with a higher priority start first. Default: 0.")
 @click.option("--result-ttl", metavar="TIME", help="How long the result is stored: 12h, 7d. Default: a day.")
 @click.option("--job-timeout", metavar="TIME", help="How long one attempt may take. Default: no limit.")
+@at_option
+@delay_option
+@click.option("--parent", default="", metavar="TEMPLATE", help="The actor's template, if it is an instance.")
 @click.option("--follow", "is_followed", is_flag=True, help="Show its progress, and then its result.")
 @client_command
 async def command(  # noqa: PLR0913 - one for each option
@@ -39,6 +42,9 @@ async def command(  # noqa: PLR0913 - one for each option
     priority: int,
     result_ttl: str | None,
     job_timeout: str | None,
+    at: str | None,
+    delay: str | None,
+    parent: str,
     is_followed: bool,
 ) -> None:
     """Submit a job: a call whose result is stored.
@@ -49,21 +55,29 @@ async def command(  # noqa: PLR0913 - one for each option
 
     VALUE is read as for crdtmesh invoke.
     """
-    from crdtmesh.wire.payloads import NULL, PayloadError
+    from crdtmesh.wire.payloads import NULL
 
     system, name = split_name(actor)
     value = None if argument is None else typed(argument)
     if value is None and argument is not None:
         value = NULL
+    time, delay_s = parse_due(at, delay)
+    ttl_s = None if result_ttl is None else seconds("--result-ttl", result_ttl)
+    timeout_s = None if job_timeout is None else seconds("--job-timeout", job_timeout)
     failure = await _earlier_failure(client, job_id) if job_id else None
-    try:
-        job = await client.submit(
-            system, name, action, value, job_id=job_id, priority=priority, result_ttl=result_ttl, timeout=job_timeout
-        )
-    except PayloadError:
-        raise
-    except ValueError as error:
-        raise ConfigError(str(error)) from None
+    job = await client.submit(
+        system,
+        name,
+        action,
+        value,
+        parent=parent,
+        job_id=job_id,
+        priority=priority,
+        result_ttl=ttl_s,
+        timeout=timeout_s,
+        at=time,
+        delay=delay_s,
+    )
     if failure is not None:
         advice = f"; to run it again: crdtmesh job {shlex.quote(job_id)} --retry"
         ending, advice = ("was cancelled", "; use a new ID") if failure == "cancelled" else ("has failed", advice)

@@ -83,6 +83,14 @@ class DefaultGroup(click.Group):
         return super().parse_args(ctx, args)
 
 
+def _timeout_s(text: str) -> float:
+    """Parses `--timeout`: any number of seconds, or a duration with a unit."""
+    try:
+        return float(text)
+    except ValueError:
+        return duration_ms(text) / 1000
+
+
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
     """Turns an async function whose first argument is a connected client into a command.
 
@@ -95,7 +103,13 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
         help="Address of the node. Default: $CRDTMESH_ENDPOINT, or the local node.",
     )
     @click.option(
-        "--timeout", "timeout_s", type=float, default=TIMEOUT_DEFAULT_S, show_default=True, help="Timeout in seconds."
+        "--timeout",
+        "timeout_s",
+        type=_timeout_s,
+        metavar="TIME",
+        default=TIMEOUT_DEFAULT_S,
+        show_default=True,
+        help="Timeout in seconds, or with a unit: 500ms, 2m.",
     )
     @format_option
     @functools.wraps(function)
@@ -151,6 +165,9 @@ def parse_json(text: str) -> Any:
         return json.loads(bare)
     except json.JSONDecodeError as error:
         if len(bare) <= _SHOWN_WHOLE and "\n" not in bare:
+            if bare.lstrip().startswith("{") and '"' not in bare:
+                advice = "its keys need double quotes, which the shell removes outside single quotes"
+                raise ConfigError(f"""expected JSON, got {bare!r} ({error.msg}); {advice}: '{{"a": 1}}'""") from None
             hint = json.dumps(bare.strip(_TYPOGRAPHIC).strip('"'), ensure_ascii=False)
             raise ConfigError(f"expected JSON, got {bare!r} ({error.msg}); a text is written '{hint}'") from None
         there = bare[max(0, error.pos - _SHOWN_WHOLE // 4) : error.pos + _SHOWN_WHOLE // 4]

@@ -91,6 +91,18 @@ def test_unquoted_text_gets_a_hint() -> None:
         parse_json("milk")
 
 
+@pytest.mark.parametrize("text", ["{amount: 3}", "{'amount': 3}"])
+def test_object_without_double_quotes_gets_a_hint(text: str) -> None:
+    with pytest.raises(ConfigError, match="its keys need double quotes"):
+        parse_json(text)
+
+
+@pytest.mark.parametrize(("text", "expected"), [("0.0005", 0.0005), ("1e3", 1_000), ("500ms", 0.5), ("2m", 120)])
+def test_timeout_takes_seconds_or_a_duration(text: str, expected: float) -> None:
+    command = cli.get_command(click.Context(cli), "job")
+    assert expected == command.make_context("job", ["id", "--timeout", text]).params["timeout_s"]
+
+
 def test_an_error_in_long_json_names_its_place() -> None:
     text = json.dumps([["key", "ORSet", "add", number] for number in range(100)], indent=1).replace("50", "5O")
 
