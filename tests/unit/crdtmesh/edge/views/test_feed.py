@@ -4,9 +4,9 @@ from crdtmesh.edge.views.feed import TableFeed
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.history.rows import Row, ViewTable
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster
 from tests.unit.crdtmesh.runtime.durable.test_projections import SALES, SALES_KEY, agreeing
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
-from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, Cluster
 
 # The first byte of a state is its key.
 TABLE = ViewTable(frozenset({"View"}), "sku", lambda _, data: data[:1])

@@ -14,9 +14,9 @@ from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, TurnEffect
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.recording import Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.cluster import TILL, Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.mesh import MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
-from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, Cluster, answer
 
 CART = ActorAddress(SYSTEM, "cart")
 ANN = ActorAddress(SYSTEM, "ann", "cart")

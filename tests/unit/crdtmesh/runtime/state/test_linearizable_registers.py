@@ -19,8 +19,8 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, NUMBER_BITS, WRITES_MAX, stamp
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from gossip.timers import Timers
+from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster, answer
 from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node
-from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL_KEY, Cluster, answer
 
 SEAT = EntryKey(SYSTEM, "seat", "LWWRegister")
 

@@ -6,9 +6,9 @@ from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
+from tests.unit.crdtmesh.runtime.cluster import DEFINITION, TILL_KEY, Cluster, answer
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks
 from tests.unit.crdtmesh.runtime.mesh import ECHO
-from tests.unit.crdtmesh.runtime.test_agreed_actors import DEFINITION, TILL_KEY, Cluster, answer
 
 
 def wait(mesh, seconds):

@@ -7,8 +7,8 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX
+from tests.unit.crdtmesh.runtime.cluster import TILL, TILL_KEY, Cluster, answer
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL
-from tests.unit.crdtmesh.runtime.test_agreed_actors import TILL, TILL_KEY, Cluster, answer
 
 
 def finish(host, turn, state):
