@@ -318,6 +318,11 @@ class JobWork(Workload):
 
     # --- verdict
 
+    def awaited_voters(self) -> set[str]:
+        """Returns the departed voters that own an unfinished job that was accepted without a majority."""
+        jobs = [node.engine.runtime.jobs.find(order.id) for node in self._ready_nodes()[:1] for order in self._orders]
+        return {job.node for job in jobs if job is not None and job.is_local and not job.is_final} - {*self._mesh.names}
+
     def unfinished(self) -> list[str]:
         """Returns acknowledged jobs that have no outcome yet."""
         return [text for order in self._orders for text in self._unfinished(order)][:3]

@@ -291,6 +291,7 @@ class Run:
             now_ns = self.scheduler.now_ns
             if (now_ns - healed_ns) // POLL_NS % OPERATOR_POLLS == 0:
                 self._give_up_lost_disks()
+                self._remove_awaited_voters()
             is_over = well_ns is not None and now_ns - well_ns >= STEADY_NS and not self._unfinished()
             # Reading all states is the most expensive check, so do it only at the start and end of the steady period.
             if next(self.unwell(reads_states=well_ns is None or is_over), None) is not None:
@@ -333,6 +334,14 @@ class Run:
             self.trace.note("give_up_disks", place.name, ",".join(sorted(lost)))
             for name in sorted(lost):
                 place.go_on_without(name)
+
+    def _remove_awaited_voters(self) -> None:
+        """Removes the departed voters for which jobs are waiting, as the manual tells an operator to."""
+        place = next((node for node in self.cluster.nodes.values() if node.is_ready), None)
+        if place is not None:
+            awaited = {name for work in self.workloads for name in work.awaited_voters()}
+            for name in sorted(awaited & place.all_voters()):
+                place.remove(name)
 
     def _unfinished(self) -> list[str]:
         """Returns the work that workloads still have outstanding."""

@@ -37,6 +37,10 @@ class Workload:
         """Returns the reasons why the mesh has not recovered yet. Called only while all nodes are running."""
         return []
 
+    def awaited_voters(self) -> set[str]:
+        """Returns the voters that have left permanently, and that an operator must remove before work can go on."""
+        return set()
+
     def unfinished(self) -> list[str]:
         """Returns the work that is still outstanding after the mesh has been healthy for a while."""
         return []
