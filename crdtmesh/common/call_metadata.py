@@ -93,6 +93,12 @@ ONE_CALL: Final = frozenset(
 NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_METADATA})
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
+JOB_ID_CHARS_MAX: Final = 128
+"""The longest id of a job, which is also its operation id."""
+
+JOB_DURATION_MS_MAX: Final = 10 * 366 * 86_400_000
+"""The longest timeout of a job, and the longest time for which its result is stored."""
+
 JOB_TTL_METADATA: Final = "crdtmesh.job-ttl"
 """Sent with a job's id: how many milliseconds the job's result is kept."""
 

@@ -284,11 +284,12 @@ class Context(Generic[StateT]):
 
         Raises:
             PayloadError: the payload can't be serialized.
-            ValueError: as for `effect`, or a duration or the priority is invalid.
+            ValueError: as for `effect`, or the id, a duration or the priority is invalid.
         """
-        from crdtmesh.sdk.actors.effects import job_metadata
+        from crdtmesh.sdk.actors.effects import check_job_limits, job_metadata
 
         named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
+        check_job_limits(named)
         keep = at is None and delay is None
         self.effect(actor, action, payload, parent=parent, at=at, delay=delay, keep=keep, metadata=named)
         return named[JOB_METADATA]

@@ -13,6 +13,8 @@ from crdtmesh.common.call_metadata import (
     ANSWERED_SEPARATOR,
     CALL_ID_CHARS_MAX,
     CALL_ID_METADATA,
+    JOB_DURATION_MS_MAX,
+    JOB_ID_CHARS_MAX,
     JOB_METADATA,
     JOB_PRIORITY_MAX,
     JOB_PRIORITY_METADATA,
@@ -151,6 +153,22 @@ def job_metadata(
     if priority:
         named[JOB_PRIORITY_METADATA] = str(int(priority))
     return {**(metadata or {}), **named}
+
+
+def check_job_limits(named: Mapping[str, str]) -> None:
+    """Checks the result of `job_metadata` for a job that a turn submits.
+
+    The node checks the same limits, but only after the turn is committed and the handler has given out the job's id.
+
+    Raises:
+        ValueError: the id is invalid, or a duration is too long.
+    """
+    job = named[JOB_METADATA]
+    if len(job) > JOB_ID_CHARS_MAX or not job.isprintable():
+        raise ValueError(f"job_id: expected 1 to {JOB_ID_CHARS_MAX} printable characters, got {job!r:.64}")
+    for key, name in ((JOB_TTL_METADATA, "result_ttl"), (JOB_TIMEOUT_METADATA, "timeout")):
+        if int(named.get(key, 0)) > JOB_DURATION_MS_MAX:
+            raise ValueError(f"{name}: expected at most {JOB_DURATION_MS_MAX // 86_400_000} days")
 
 
 def _ms(name: str, length: str | float) -> int:

@@ -7,7 +7,10 @@ from typing import Any
 
 import pytest
 
+from crdtmesh.common.call_metadata import JOB_DURATION_MS_MAX, JOB_ID_CHARS_MAX
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.replication.options import TTL_MS_MAX
+from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
 from crdtmesh.sdk import ActorRef, Context
 from crdtmesh.sdk.transport.times import scheduled_ms
 from crdtmesh.wire import payloads
@@ -111,3 +114,18 @@ def test_a_handler_sees_the_operation_id_of_its_call() -> None:
         Context(None, metadata={OPERATION_METADATA: "order-7"}).operation_id,
         Context(None, metadata={"trace": "1"}).operation_id,
     )
+
+
+@pytest.mark.parametrize(
+    "option", [{"job_id": "i" * 129}, {"job_id": "a\nb"}, {"result_ttl": "3661d"}, {"timeout": 1e18}]
+)
+def test_job_that_the_node_would_refuse_fails_the_turn(option) -> None:
+    ctx = context()
+    with pytest.raises(ValueError, match=f"{next(iter(option))}: expected"):
+        ctx.submit("render", "encode", **option)
+    assert ctx.asks is None
+
+
+def test_job_at_the_limits_of_the_node_is_accepted() -> None:
+    assert (OPERATION_ID_CHARS_MAX, TTL_MS_MAX) == (JOB_ID_CHARS_MAX, JOB_DURATION_MS_MAX)
+    assert "i" * 128 == context().submit("render", "encode", job_id="i" * 128, result_ttl="3660d")
