@@ -18,26 +18,12 @@ import secrets
 import time
 from collections import Counter
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 
-from crdtmesh.common.networks import AllowedNetwork, joined
+from crdtmesh.common.networks import joined
 from crdtmesh.config.settings import NodeConfig
-from crdtmesh.edge.contracts.services import Contracts
-from crdtmesh.edge.documents.documents import Documents
-from crdtmesh.edge.documents.endpoint import EditorEndpoint
-from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
 from crdtmesh.edge.grpc_api.cluster import ClusterView
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView
-from crdtmesh.edge.grpc_api.server import GrpcServer
-from crdtmesh.edge.grpc_api.services import services_of
-from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
-from crdtmesh.edge.http_api.api import HttpApi
-from crdtmesh.edge.http_api.server import HttpServer
-from crdtmesh.edge.spawn_api import SpawnApi
-from crdtmesh.edge.unary_calls import PendingCalls
-from crdtmesh.edge.user_functions.addresses import CallbackPolicy
-from crdtmesh.edge.user_functions.hosts import HttpHosts
 from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.engine.ports import CommitLost
@@ -50,6 +36,7 @@ from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import missed_data
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.departure import depart, handed_over, heirs, leave, remove_member
+from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.membership import Membership
@@ -76,7 +63,6 @@ from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.ui.own_node import OwnPage
 from crdtmesh.version import __version__, is_compiled
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SourceLag, StatusResponse, WorkStatus
 
@@ -180,15 +166,15 @@ class Node:
 
         Afterwards it transfers the rights of bounded counters to a peer, unless the node has failed.
         """
-        await self._server.set_serving(serving=False)
+        await self._endpoints.grpc.set_serving(serving=False)
         if not self.failure:
             await self._grace.wait_for_jobs(self._engine)
         if self.is_draining:
             return
         self._step(phases.DRAINED)
-        self._server.dismiss()
+        self._endpoints.grpc.dismiss()
         if not await self._grace.wait_for_calls(self._engine):
-            self._pending.give_up()
+            self._endpoints.pending.give_up()
         if not self.failure:
             staying = heirs(self._voters, self._membership.peers())
             await counter_rights.transfer_rights(self._engine, staying, wall_ms=wall_clock_ms())
@@ -208,12 +194,12 @@ class Node:
     @property
     def grpc_address(self) -> str:
         """host:port of the gRPC endpoint."""
-        return joined(self.config.api_address, self._server.port)
+        return joined(self.config.api_address, self._endpoints.grpc.port)
 
     @property
     def http_address(self) -> str:
         """host:port of the HTTP endpoint."""
-        return joined(self.config.api_address, self._http.port)
+        return joined(self.config.api_address, self._endpoints.http.port)
 
     # --- HttpView
 
@@ -266,7 +252,7 @@ class Node:
             warnings=[
                 *self._noted.shown(),
                 *self._storage.warnings(),
-                *(self._contracts.warnings if self._contracts else ()),
+                *(self._endpoints.contracts.warnings if self._endpoints.contracts else ()),
                 *work_warnings(work, engine.runtime.is_hosted),
                 *views.warnings_of(
                     engine,
@@ -365,12 +351,16 @@ class Node:
         self._set_hooks()
         self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
-        await self._start_endpoint()
+        self._endpoints = Endpoints(config, self._engine, self._security, self._closing)
+        await self._endpoints.start_grpc(self._whole, self._announcer)
         await self._actors.tried(is_stopping=self._stop_requested.is_set)
         await self._start_membership()
         self._closing.push_async_callback(self._security.aclose)
         await self._security.start(lambda: self.gossip_address, self._membership.has, trust_changed=self._relink)
-        await self._start_http()
+        self.metrics = Metrics(node=config.name, version=__version__, gauges=self._gauges, counts=self._counts)
+        await self._endpoints.start_http(
+            self, Registrations(storage.files), lambda: views.own_ports(self, self._security.listeners)
+        )
         self._whole.set_result(self)
         self._engine.wake()
         own_rights.started()
@@ -440,36 +430,6 @@ class Node:
         self._engine.peer_down(peer)
         self._membership.link_down(peer, reason, heard_ns=self._links.heard_ns(peer))
 
-    async def _start_endpoint(self) -> None:
-        config = self.config
-        self._pending = PendingCalls(self._engine)
-        access, credentials = self._security.access, self._security.endpoints.grpc_credentials()
-        self._spawn = SpawnApi(self._engine, self._pending, access)
-        schemas = ActionSchemas()
-        self._contracts = await Contracts.read(config, self._engine, self._spawn, schemas)
-        told = self._announcer.announcements
-        services = services_of(
-            self._whole, self._engine, self._pending, told, system=config.system, access=access, schemas=schemas
-        )
-        self._page = OwnPage(config.name, services)
-        self._server = GrpcServer(
-            services,
-            on_rejected=self._engine.client_rejected,
-            access=access,
-            changing=self._contracts,
-            open_states=partial(StateFastPath, self._engine, access, config.system),
-        )
-        await self._server.start(
-            host=config.api_address,
-            port=config.grpc_port,
-            socket_path=config.socket_path,
-            credentials=credentials,
-            has_http=self._contracts is not None,
-        )
-        self._closing.push_async_callback(self._server.stop, grace_s=15.0)
-        if self._contracts is not None:
-            self._closing.callback(self._contracts.watch(self._server.services_changed).cancel)
-
     async def _start_membership(self) -> None:
         self._membership = Membership(
             self.config,
@@ -477,7 +437,7 @@ class Node:
                 cluster=cluster_hash(self.config.cluster, self._security.secret),
                 start_id=self.start_id,
                 link_port=self._link_endpoint[1],
-                grpc_port=self._server.port,
+                grpc_port=self._endpoints.grpc.port,
             ),
             self._security,
             on_change=self._members_changed,
@@ -491,46 +451,6 @@ class Node:
         self._bootstrapper.begin(self._membership.peers)
         if self._phase is Phase.READ_ONLY:
             self._membership.went_read_only()
-
-    async def _start_http(self) -> None:
-        config = self.config
-        self.metrics = Metrics(node=config.name, version=__version__, gauges=self._gauges, counts=self._counts)
-        hosts = HttpHosts(
-            self._engine,
-            CallbackPolicy(
-                map(AllowedNetwork.parse, config.callback_allow),
-                lambda: views.own_ports(self, self._security.listeners),
-            ),
-            Registrations(self._storage.files),
-            host=config.user_function_host,
-            port=config.user_function_port,
-            on_callback=self.metrics.observe_callback,
-            contracts=self._contracts,
-        )
-        self._closing.callback(hosts.close)
-        access, context = self._security.access, self._security.endpoints.http_context
-        rejected = self._engine.client_rejected
-        documents = Documents(
-            config.name,
-            self._engine,
-            self._pending,
-            level=config.document_level,
-            keeps_deleted=not config.document_gc,
-        )
-        editors = EditorEndpoint(documents, access, on_rejected=rejected, others=self._page)
-        api = HttpApi(
-            self, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self._contracts, page=editors
-        )
-        self._http = HttpServer(api, on_rejected=rejected, sockets=editors)
-        await self._http.start(
-            host=config.api_address, port=config.http_port, socket_path=config.http_socket_path, context=context
-        )
-        self._closing.push_async_callback(self._http.stop)
-        if access.has_loopback:
-            await self._http.add_loopback()
-        self._closing.callback(documents.close)
-        self._server.serve_http(self._http.connection)
-        await hosts.restore()
 
     # --- events
 

@@ -1,0 +1,119 @@
+"""A node's gRPC and HTTP endpoints, with the services behind them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Collection
+from functools import partial
+
+from crdtmesh.common.networks import AllowedNetwork
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.contracts.services import Contracts
+from crdtmesh.edge.documents.documents import Documents
+from crdtmesh.edge.documents.endpoint import EditorEndpoint
+from crdtmesh.edge.grpc_api.action_schemas import ActionSchemas
+from crdtmesh.edge.grpc_api.cluster import ClusterView
+from crdtmesh.edge.grpc_api.server import GrpcServer
+from crdtmesh.edge.grpc_api.services import services_of
+from crdtmesh.edge.grpc_api.state_fast_path import StateFastPath
+from crdtmesh.edge.http_api.api import HttpApi, HttpView
+from crdtmesh.edge.http_api.server import HttpServer
+from crdtmesh.edge.spawn_api import SpawnApi
+from crdtmesh.edge.unary_calls import PendingCalls
+from crdtmesh.edge.user_functions.addresses import CallbackPolicy
+from crdtmesh.edge.user_functions.hosts import HttpHosts
+from crdtmesh.edge.user_functions.registrations import Registrations
+from crdtmesh.engine.engine import Engine
+from crdtmesh.node.actors.announcer import Announcer
+from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.ui.own_node import OwnPage
+
+
+class Endpoints:
+    """Builds and starts the servers to which clients and hosts connect.
+
+    Args:
+        closing: the node's exit stack, on which each part registers its shutdown.
+
+    Attributes:
+        pending: the unary calls that wait for the engine.
+        grpc, contracts: the gRPC server and the users' own services, if any; set by `start_grpc`.
+        http: the HTTP server; set by `start_http`.
+    """
+
+    def __init__(
+        self, config: NodeConfig, engine: Engine, security: NodeSecurity, closing: contextlib.AsyncExitStack
+    ) -> None:
+        self._config = config
+        self._engine = engine
+        self._security = security
+        self._closing = closing
+        self.pending = PendingCalls(engine)
+        self._spawn = SpawnApi(engine, self.pending, security.access)
+
+    async def start_grpc(self, cluster: asyncio.Future[ClusterView], announcer: Announcer) -> None:
+        """Starts the gRPC endpoint. Requests about the cluster wait until `cluster` is resolved."""
+        config, engine = self._config, self._engine
+        access, credentials = self._security.access, self._security.endpoints.grpc_credentials()
+        schemas = ActionSchemas()
+        self.contracts = await Contracts.read(config, engine, self._spawn, schemas)
+        services = services_of(
+            cluster, engine, self.pending, announcer.announcements, system=config.system, access=access, schemas=schemas
+        )
+        self._page = OwnPage(config.name, services)
+        self.grpc = GrpcServer(
+            services,
+            on_rejected=engine.client_rejected,
+            access=access,
+            changing=self.contracts,
+            open_states=partial(StateFastPath, engine, access, config.system),
+        )
+        await self.grpc.start(
+            host=config.api_address,
+            port=config.grpc_port,
+            socket_path=config.socket_path,
+            credentials=credentials,
+            has_http=self.contracts is not None,
+        )
+        self._closing.push_async_callback(self.grpc.stop, grace_s=15.0)
+        if self.contracts is not None:
+            self._closing.callback(self.contracts.watch(self.grpc.services_changed).cancel)
+
+    async def start_http(
+        self, node: HttpView, registrations: Registrations, own_ports: Callable[[], Collection[int]]
+    ) -> None:
+        """Starts the HTTP endpoint, after the gRPC endpoint, and restores the registered HTTP hosts.
+
+        `own_ports` returns the node's ports, which no host may name as its callback address.
+        """
+        config, engine = self._config, self._engine
+        hosts = HttpHosts(
+            engine,
+            CallbackPolicy(map(AllowedNetwork.parse, config.callback_allow), own_ports),
+            registrations,
+            host=config.user_function_host,
+            port=config.user_function_port,
+            on_callback=node.metrics.observe_callback,
+            contracts=self.contracts,
+        )
+        self._closing.callback(hosts.close)
+        access, context = self._security.access, self._security.endpoints.http_context
+        rejected = engine.client_rejected
+        documents = Documents(
+            config.name, engine, self.pending, level=config.document_level, keeps_deleted=not config.document_gc
+        )
+        editors = EditorEndpoint(documents, access, on_rejected=rejected, others=self._page)
+        api = HttpApi(
+            node, self._spawn, hosts, on_rejected=rejected, access=access, contracts=self.contracts, page=editors
+        )
+        self.http = HttpServer(api, on_rejected=rejected, sockets=editors)
+        await self.http.start(
+            host=config.api_address, port=config.http_port, socket_path=config.http_socket_path, context=context
+        )
+        self._closing.push_async_callback(self.http.stop)
+        if access.has_loopback:
+            await self.http.add_loopback()
+        self._closing.callback(documents.close)
+        self.grpc.serve_http(self.http.connection)
+        await hosts.restore()
