@@ -93,7 +93,7 @@ class Jobs:
         self._attempts = Attempts(
             kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after
         )
-        self._lease_seen: tuple[LeaseState, int, frozenset[str]] = LeaseState.WAITING, 0, frozenset()
+        self._lease_seen = LeaseState.WAITING, 0
         self._check_ns = 0
         # The (actor, action) pairs that may have both a queued job and a host with the capacity to run it.
         self._woken: dict[Kind, None] = {}
@@ -204,9 +204,7 @@ class Jobs:
         self._arm()
 
     def _lease_changed(self) -> None:
-        """Reviews jobs after the lease or the voter list has changed, because both decide who may take a job over."""
-        lease = self._lease
-        if self._index and self._lease_seen != (seen := (lease.state, lease.since_ns, lease.voters)):
+        if self._index and self._lease_seen != (seen := (self._lease.state, self._lease.since_ns)):
             self._lease_seen = seen
             self._review_soon(self._on_lease)
             self._on_lease.clear()

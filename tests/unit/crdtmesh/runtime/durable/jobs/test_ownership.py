@@ -3,7 +3,6 @@
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
-from crdtmesh.replication.levels import voters_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.cache import JobCache
@@ -363,7 +362,7 @@ def test_repeated_submission_supplies_a_call_that_has_not_reached_the_owner():
     assert 1 == len(cluster.hosts["b"][0].take())
 
 
-def accepted_by_a_voter_that_is_missing():
+def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
     cluster = Cluster("abcde")
     for name in "ab":
         cluster.isolate(name)
@@ -375,20 +374,6 @@ def accepted_by_a_voter_that_is_missing():
     for name in "cde":
         cluster.link("b", name)
     cluster.run(2 * GRACE_MS)
-    return cluster
-
-
-def test_job_that_an_isolated_voter_has_accepted_is_taken_over_once_the_voter_is_removed():
-    cluster = accepted_by_a_voter_that_is_missing()
-    assert 1 == sum(cluster.started())
-    removal = [Operation("remove", ("a",))]
-    cluster["b"].replica.update(voters_key("_mesh"), removal, ticket=None, wall_ms=cluster["b"].wall_ms)
-    cluster.run(GRACE_MS)
-    assert 2 == sum(cluster.started())
-
-
-def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
-    cluster = accepted_by_a_voter_that_is_missing()
     cluster.cancel("c")
     cluster.run(2_000)
     cluster.finish("a")
