@@ -50,7 +50,8 @@ class _TimedConnection(psycopg.Connection[Any]):
 def _until_silent(operation: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
     """Forwards the steps of an operation. Raises `TimeoutError` if its socket is not ready for `REPLY_TIMEOUT_S`.
 
-    psycopg resumes an operation with the socket's ready events, or with 0 after each idle tenth of a second.
+    psycopg resumes an operation with the socket's ready events, or with 0 after each idle tenth of a second. Versions
+    before 3.2.11 report an idle socket as ready, so they never time out.
     """
     try:
         awaited = next(operation)
