@@ -5,7 +5,8 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -15,6 +16,9 @@ from crdtmesh.cli.support.tables import echo, echo_table
 if TYPE_CHECKING:
     from crdtmesh.sdk.client.client import Client
     from crdtmesh.sdk.client.kept_calls import KeptCall
+
+IDS_PER_REQUEST: Final = 1_000
+"""The most ids that a node accepts in one request. `calls` lists ten times as many."""
 
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
@@ -58,7 +62,7 @@ def _row(call: KeptCall) -> tuple[str, ...]:
 @client_command
 async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
     """Retry dead letters, or the event at which a projection is stuck."""
-    _tell("retried", ids, await client.retry_calls(*ids), output)
+    _tell("retried", ids, await _in_batches(client.retry_calls, ids), output)
 
 
 @command.command(name="drop")
@@ -69,7 +73,7 @@ async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
 
     A schedule that an actor declares ends when you remove it from the actor's code.
     """
-    _tell("dropped", ids, await client.drop_calls(*ids), output)
+    _tell("dropped", ids, await _in_batches(client.drop_calls, ids), output)
 
 
 @command.command(name="cancel")
@@ -84,6 +88,14 @@ async def cancel(client: Client, *, output: str, system: str, call_id: str) -> N
     if not await client.cancel_call(system, call_id):
         fail(f"no call {call_id!r} is waiting in system {system!r}; it may have started or ended", output=output)
     click.echo(json.dumps({"cancelled": call_id}) if output == "json" else "cancelled")
+
+
+async def _in_batches(change: Callable[..., Awaitable[list[bool]]], ids: tuple[str, ...]) -> list[bool]:
+    """Calls `retry_calls` or `drop_calls` for any number of ids, and returns whether each was found."""
+    found: list[bool] = []
+    for start in range(0, len(ids), IDS_PER_REQUEST):
+        found += await change(*ids[start : start + IDS_PER_REQUEST])
+    return found
 
 
 def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> None:

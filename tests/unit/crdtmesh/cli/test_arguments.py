@@ -14,6 +14,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
+from crdtmesh.cli.actors.calls import _in_batches
 from crdtmesh.cli.actors.invoke import _send
 from crdtmesh.cli.main import cli
 from crdtmesh.cli.overview import COMMANDS
@@ -31,6 +32,7 @@ from crdtmesh.cli.support.client import (
 )
 from crdtmesh.cli.support.tables import echo_table
 from crdtmesh.config.sources import own_endpoint
+from crdtmesh.edge.grpc_api.kept_calls import IDS_MAX
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk import Client
 from crdtmesh.sdk.errors import NotConnected
@@ -212,6 +214,15 @@ def test_empty_data_folder_variable_does_not_mean_the_current_folder(
     assert (2, True) == (refused.exit_code, "is a variable not set?" in refused.output)
     (tmp_path / "state.sqlite3").touch()
     assert 'data_dir = "."' in CliRunner().invoke(cli, asked).output
+
+
+async def test_more_ids_than_a_node_accepts_are_sent_in_several_requests() -> None:
+    async def drop(*ids):
+        assert 0 < len(ids) <= IDS_MAX
+        return [name != "1500" for name in ids]
+
+    found = await _in_batches(drop, tuple(map(str, range(2_001))))
+    assert [number != 1_500 for number in range(2_001)] == found
 
 
 async def test_invalid_time_gets_an_example() -> None:
