@@ -109,7 +109,7 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
     the latest runs. `crdtmesh calls` lists the schedule.
 
     Args:
-        every: the period in seconds, at least 0.001.
+        every: the period in seconds, at least 0.001. A method has one period.
         cron: instead of `every`: minute, hour, day, month and weekday, or a name such as `@daily`. A method may have
             several decorators.
         zone: the time zone of `cron`.
@@ -124,7 +124,10 @@ def timer(*, every: Any = None, cron: str | None = None, zone: str = "UTC") -> C
         raise DefinitionError(f"timer: expected every=0.001 to {PERIOD_S_MAX:.0f} s, got {every!r:.64}")
 
     def mark(method: F) -> F:
-        _marks(method).timer_ms = round(every * 1_000)
+        marks = _marks(method)
+        if marks.timer_ms is not None:
+            warnings.warn(f"timer: a method has only one period; every={every} replaces the other", stacklevel=2)
+        marks.timer_ms = round(every * 1_000)
         return method
 
     return mark

@@ -101,3 +101,9 @@ def test_a_timer_passes_no_argument_and_a_channel_needs_its_action() -> None:
 def test_options_that_do_not_fit_are_refused(options: dict[str, Any], words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         System("s").actor("a", **options)
+
+
+def test_second_period_of_one_method_gets_a_warning() -> None:
+    once = timer(every=2)(lambda self, ctx: None)
+    with pytest.warns(UserWarning, match="only one period; every=6 replaces"):
+        timer(every=6)(once)
