@@ -256,8 +256,11 @@ class Runtime:
     # --- instances of templates
 
     def spawn(self, instances: Sequence[ActorAddress]) -> None:
-        """Records instances of templates in the replicated state, without activating them. See `Instances.spawn`."""
+        """Records instances of templates and subscribes them, without activating them. See `Instances.spawn`."""
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
+        for instance in instances:
+            if template := self.instances.template_of(instance):
+                self._channels.spawned(instance._replace(parent=template))
 
     def forget(self, actor: ActorAddress) -> bool:
         """Deletes an actor's subscriptions and the record of which template it was spawned from, but not its state.

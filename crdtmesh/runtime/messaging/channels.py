@@ -4,7 +4,7 @@
 |---|---|---|---|
 | named actor | plain messages | a live node offers it | no live node does |
 | named actor | durable messages | a host declares it | no live host of it names the topic, or it is deleted |
-| instance of a template | both | its first activation | its template's live hosts drop the topic, or it is deleted |
+| instance of a template | both | it is spawned or activated | its template's hosts drop the topic, or it is deleted |
 
 A node *offers* an actor if it has a host for that actor.
 
@@ -215,12 +215,28 @@ class Channels:
         if has_other_release and all(each in definition.channels for each in stored):
             self.durable.change(actor, ended.topic, add=[ended.action])
 
+    def spawned(self, instance: ActorAddress) -> None:
+        """Subscribes a spawned instance to its template's topics, even if only another node hosts the template.
+
+        Existing subscriptions stay as they are. The next activation updates them from the definition that it runs.
+
+        Raises:
+            ReplicationError: the node is read-only, or a topic has too many subscriptions.
+        """
+        template = declared_as(instance)
+        remote = None if self._hosts.has_host(template) else self._remote_offers.offer(template)
+        offer = remote or self._hosts.definition(template)
+        channels = () if offer is None else offer.channels
+        subscribed = {each.topic for each in self._of_instances.of_actor(instance)}
+        for topic in sorted({each.topic for each in channels} - subscribed):
+            self._replace(self._of_instances, instance, channels, topic)
+
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Subscribes an instance of a template to its declared topics, when the instance is activated."""
         if definition.channels and definition.address.parent:
             with suppress(ReplicationError):  # a read-only node reports the error in its reply to the call
                 for topic in dict.fromkeys(channel.topic for channel in definition.channels):
-                    self._replace(self._of_instances, definition, topic)
+                    self._replace(self._of_instances, definition.address, definition.channels, topic)
 
     def declared(self, definitions: Iterable[ActorDefinition]) -> None:
         """Stores the durable subscriptions of the named actors that a host has declared."""
@@ -261,14 +277,13 @@ class Channels:
             if is_offered and not is_renamed:
                 is_settled = False
             else:
-                self._replace(self.durable, definition, topic)
+                self._replace(self.durable, actor, definition.channels, topic)
         return is_settled
 
-    def _replace(self, sets: SubscriptionSets, definition: ActorDefinition, topic: str) -> None:
-        """Makes an actor's stored subscriptions to a topic equal to those of its definition."""
-        actor = definition.address
+    def _replace(self, sets: SubscriptionSets, actor: ActorAddress, declared: Iterable[Channel], topic: str) -> None:
+        """Makes an actor's stored subscriptions to a topic equal to its declared subscriptions."""
         stored = [each.action for each in sets.of_actor(actor) if each.topic == topic]
-        wanted = [each.action for each in definition.channels if each.topic == topic]
+        wanted = [each.action for each in declared if each.topic == topic]
         ended, begun = [each for each in stored if each not in wanted], [each for each in wanted if each not in stored]
         names = sorted({each or DEFAULT_ACTION for each in wanted})
         siblings = list(permutations(names, 2))

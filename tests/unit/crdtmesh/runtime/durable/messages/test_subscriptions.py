@@ -107,3 +107,32 @@ def test_old_host_subscribes_again_if_the_host_of_a_release_without_the_topic_ex
     node.lose(old)
     send(node, 0)
     assert [[("echo", 0)]] == consume([node.connect(listening())], lambda: node.advance(25), 3)
+
+
+def spawn(node, instance=INSTANCE):
+    node.runtime.at(node.now_ns, node.wall_ms).spawn([instance])
+    node.flush()
+
+
+@pytest.mark.parametrize("publish", [send_plain, lambda node: send(node, 0)], ids=["plain", "durable"])
+def test_spawned_instance_gets_messages_before_its_first_activation(publish):
+    node = keeping()
+    host = node.connect(methods("book", kind=Kind.UNNAMED))
+    spawn(node)
+    spawn(node)
+    publish(node)
+    assert [[("book", 0)]] == consume([host], lambda: node.advance(25), 3)
+
+
+def test_instance_subscribes_if_it_is_spawned_at_a_node_without_a_host_of_its_template():
+    node = keeping()
+    node.runtime.remote_offers_changed({"b": offers_of(methods("book", kind=Kind.UNNAMED))})
+    spawn(node)
+    assert [(INSTANCE, "book")] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+def test_spawning_under_the_name_of_a_named_actor_subscribes_nothing():
+    node = keeping()
+    node.connect(methods("book", kind=Kind.UNNAMED), definition(INSTANCE._replace(parent="")))
+    spawn(node)
+    assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
