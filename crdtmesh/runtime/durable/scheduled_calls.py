@@ -57,7 +57,7 @@ class ScheduledCalls:
 
     Args:
         run: identifies this lifetime of the node's process, which makes the keys of new calls unique.
-        messages: lets `find` return durable messages too.
+        messages: lets `find` return durable messages too, and direct a retried message to its renamed action.
     """
 
     def __init__(self, replica: Replica, run: str, messages: DurableMessages | None = None) -> None:
@@ -149,7 +149,8 @@ class ScheduledCalls:
         if is_block(key):
             return None if self._messages is None else self._messages.find(key)
         view = self._replica.peek(key)
-        return None if view is None else schedule_in(key, view.value())
+        call = None if view is None else schedule_in(key, view.value())
+        return call if call is None or self._messages is None else self._messages.redirected(call)
 
     def clear(self, key: EntryKey, *, wall_ms: int) -> None:
         """Removes a task, if it is still stored.

@@ -178,6 +178,15 @@ class DurableMessages:
         self._ready.update(dict.fromkeys(self._merged))
         self._balancers = {group: each for group, each in self._balancers.items() if each or self.has_host(group.actor)}
 
+    def redirected(self, call: ScheduledCall) -> ScheduledCall:
+        """Directs a retried dead letter of a message to its action's current name. Returns other calls unchanged.
+
+        Such a message is stored as a call, outside the backlog, with the action name under which it failed.
+        """
+        if call.about.kind != CallKind.MESSAGE:
+            return call
+        return call._replace(action=self._channels.current_action(Group(call.actor, call.action)))
+
     def drop(self, actor: ActorAddress) -> None:
         """Drops all messages that wait for an actor.
 

@@ -5,6 +5,7 @@ import pytest
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.workflow import Broadcast
 from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import acknowledge, consume, named, send
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import BILLS, TOPIC, keeping, listening
@@ -136,3 +137,29 @@ def test_spawning_under_the_name_of_a_named_actor_subscribes_nothing():
     node.connect(methods("book", kind=Kind.UNNAMED), definition(INSTANCE._replace(parent="")))
     spawn(node)
     assert [] == node.runtime.groups(SYSTEM, Broadcast(TOPIC, "", TYPE_URL, b""))
+
+
+@pytest.mark.parametrize("kind", [Kind.NAMED, Kind.UNNAMED])
+@pytest.mark.parametrize("is_retried_first", [False, True])
+def test_retried_dead_letter_reaches_the_renamed_method(kind, is_retried_first):
+    node = keeping()
+    host = node.connect(methods("bill", kind=kind))
+    if kind is Kind.UNNAMED:
+        spawn(node)
+    send(node, 0)
+    while not list(node.runtime.dead_letters):
+        node.advance(300_000)
+        (turn,) = host.take()
+        host.answer([], [(turn.number, "a bug", ErrorCode.HANDLER_ERROR)])
+    (found,) = node.runtime.dead_letters
+    node.lose(host)
+    if is_retried_first:
+        node.runtime.dead_letters.retry(found, wall_ms=node.wall_ms)
+        node.flush()
+        node.advance(25)
+    host = node.connect(methods("book", kind=kind))
+    if not is_retried_first:
+        node.runtime.dead_letters.retry(found, wall_ms=node.wall_ms)
+        node.flush()
+    assert [[("book", 0)]] == consume([host], lambda: node.advance(1_000), 4)
+    assert node.runtime._scheduler.schedules.find(found.call.key) is None
