@@ -11,7 +11,9 @@ Events are archived in *parts* of `PART` consecutive events. Archiving needs no 
 the state also stores the full parts. Archiving a part twice is harmless, because parts have fixed sequence numbers.
 
 Retention works in the same way. The write that truncates a history also stores the base snapshot. The truncated events
-are removed only after a majority has confirmed that write, because another activation might not build on it.
+are removed only after a majority has confirmed that write, because another activation might not build on it. For
+the same reason, a write archives before it truncates, and nothing is archived while a truncation is unconfirmed: an
+archived part or block omits its truncated events permanently.
 """
 
 from typing import Final, NamedTuple
@@ -96,14 +98,14 @@ class ArchiveProgress:
             place, type_url, data = self.beginning
             self.beginning, self.cut = None, place
             companions.append((beginnings_key(state, tail.life), [Operation("put", (str(place), [type_url, data]))]))
-        if self.cut > tail.begin:
-            tail = tail.beginning_at(self.cut)
-        if not companions and (len(tail.parts) > 1 or not tail.last % PART):
+        if not companions and tail.begin <= self.begun and (len(tail.parts) > 1 or not tail.last % PART):
             parts = tail.full_parts(self.confirmed)
             if parts:
                 entry = replica.read(open_key(state, tail.life))
                 companions += archive_changes(state, tail, entry, parts, may_split=self.may_split)
                 tail = tail.without(self.confirmed)
+        if self.cut > tail.begin:
+            tail = tail.beginning_at(self.cut)
         if not companions and self.begun > self._cleared:
             companions = truncation_changes(replica, state, tail.life, self.begun)
             self._cleared = self._cleared if companions else self.begun

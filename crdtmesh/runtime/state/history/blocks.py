@@ -104,13 +104,16 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """Returns up to `most` events of a compressed block, from `last` events before its end; none if it is malformed."""
+    """Returns up to `most` events of a compressed block, from `last` events before its end.
+
+    Returns none if the block is malformed, or has fewer than `last` events because its history was truncated.
+    """
     if not isinstance(kept, bytes):
         return []
     try:
         whole = values.decode(zlib.decompressobj().decompress(kept, _UNPACKED_BYTES_MAX))
-        if isinstance(whole, tuple) and whole and isinstance(whole[0], tuple):
-            first = max(0, len(whole[0]) - last)
+        if isinstance(whole, tuple) and whole and isinstance(whole[0], tuple) and len(whole[0]) >= last:
+            first = len(whole[0]) - last
             found = islice(zip(accumulate(whole[0]), *whole[1:], strict=True), first, first + most)
             return [event for each in found if (event := event_of(list(each))) is not None]
     except (CodecError, TypeError, ValueError, zlib.error):

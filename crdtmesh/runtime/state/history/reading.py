@@ -174,9 +174,10 @@ def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most:
             break
         own = None if number in parts else replica.peek(part_key(state, tail.life, number))
         events = decoded(part_of(parts.get(number) if own is None else own.value()))
-        if not events:
-            break
         # A part (a group of `PART` events) may lack its first events, if the history was truncated before the part was
         # archived. Its end is always aligned, so the position is counted from there.
-        found += events if found else events[place - (number + 1) * PART + len(events) :]
+        wanted = min(PART, (number + 1) * PART - place)
+        if len(events) < wanted:
+            break
+        found += events[-wanted:]
     return found
