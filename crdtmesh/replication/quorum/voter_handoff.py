@@ -31,13 +31,13 @@ from crdtmesh.replication.task_kinds import FlushStep, Timer
 class _HandoffRequest:
     """One catch-up before a voter's removal: the peers that were asked, and those whose events have all arrived.
 
-    If this node performs the removal, `ticket` identifies the caller. If a peer performs it, `about` is the number of
-    the peer's request.
+    If this node performs the removal, `ticket` identifies the caller. If a peer performs it, `about` has the numbers of
+    the peer's requests that had arrived when the catch-up began.
     """
 
     __slots__ = ("about", "number", "reached", "targets", "ticket")
 
-    def __init__(self, number: int, *, ticket: Hashable = None, about: int = 0) -> None:
+    def __init__(self, number: int, *, ticket: Hashable = None, about: frozenset[int] = frozenset()) -> None:
         self.number = number
         self.ticket = ticket
         self.about = about
@@ -97,11 +97,13 @@ class VoterHandoff:
     def has_all_of(self, peer: str, request: int) -> bool:
         """Returns whether this node has caught up with a peer that asks it to confirm the removal of a voter.
 
-        The first call for a request starts the catch-up.
+        The first call for a request starts a new catch-up, which also serves the peer's earlier requests. Otherwise
+        a request and its retry would restart the catch-up for each other forever.
         """
         pull = self._pulls.get(peer)
-        if pull is None or pull.about != request:
-            pull = self._pulls[peer] = _HandoffRequest(self._next(), about=request)
+        if pull is None or request not in pull.about:
+            about = frozenset({request}) if pull is None else pull.about | {request}
+            pull = self._pulls[peer] = _HandoffRequest(self._next(), about=about)
             self._ask(peer, pull)
         return peer in pull.reached
 
