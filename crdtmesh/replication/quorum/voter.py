@@ -55,6 +55,8 @@ class Voter:
         self._recovery = recovery
         self._queued: dict[Shard, dict[tuple[str, int], quorum_wire.Request]] = {}
         self._per_peer: dict[str, int] = {}
+        # For each peer, the id of the latest voter list under which it sent a request while this node had that list.
+        self._shared_ids: dict[str, int] = {}
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
         # The id of the voter list at the last check of the queued requests. None makes the next flush check all of
@@ -68,6 +70,7 @@ class Voter:
             is_known: whether this node has the shard's system. If not, the request is never queued, and the requester
                 has to repeat it.
         """
+        self._drop_superseded(peer, request)
         if self._recovery.is_reconciled:
             if self._respond(peer, shard, request):
                 return True
@@ -96,6 +99,7 @@ class Voter:
 
     def peer_down(self, peer: str) -> None:
         """Drops a peer's queued requests. The peer repeats them over its next link."""
+        self._shared_ids.pop(peer, None)
         if self._per_peer.pop(peer, 0):
             for queued in self._queued.values():
                 for key in [key for key in queued if key[0] == peer]:
@@ -127,6 +131,20 @@ class Voter:
     def recheck_all(self) -> None:
         """Makes the next `flush` check all queued requests."""
         self._configuration_id = None
+
+    def _drop_superseded(self, peer: str, request: quorum_wire.Request) -> None:
+        """Drops a peer's queued requests under other voter lists, once `request` shows that it has this node's list.
+
+        The peer has repeated them under the new list. They would never be answered, and would fill its queue.
+        """
+        own = self._registrations.configuration_id
+        if self._shared_ids.get(peer) == own or quorum_wire.configuration_id_of(request.number) != own:
+            return
+        self._shared_ids[peer] = own
+        for queued in self._queued.values():
+            for key in [key for key in queued if key[0] == peer and quorum_wire.configuration_id_of(key[1]) != own]:
+                del queued[key]
+                self._per_peer[peer] -= 1
 
     def _is_of_another_list(self, peer: str, request: quorum_wire.Request) -> bool:
         """Returns whether the requester would count a response toward a majority of a different voter list."""

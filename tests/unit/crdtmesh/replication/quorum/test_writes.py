@@ -10,6 +10,7 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.levels import MAJORITY, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import Event, LevelTimeout, SendTo
+from crdtmesh.replication.quorum import voter
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increment, kind_of, remove
 
 
@@ -362,3 +363,22 @@ def test_lost_request_is_repeated_after_the_voter_list_changed() -> None:
         mesh.drain()
 
     assert ["write"] == mesh["a"].committed
+
+
+def test_voter_drops_queued_requests_once_their_requester_has_a_new_list(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The voter would never answer them, and they would fill the requester's queue for as long as the link is up.
+    monkeypatch.setattr(voter, "REQUESTS_PER_PEER_MAX", 3)
+    mesh = voting("ab")
+    mesh.update("b", voters_key("_mesh"), add("b"))  # a new registration, as after the loss of a disk
+    for number in range(3):
+        mesh.acknowledge("a", LIST, add(number), level="all", ticket=number)
+        mesh["a"].sync()
+    mesh.drain()
+    assert [0, 1, 2] == mesh["a"].committed
+
+    mesh.acknowledge("a", LIST, add("milk"), level="all", ticket="write")
+    mesh["a"].sync()
+    for message in sorted(mesh.take_sent("a"), key=lambda message: kind_of(message) is not wire.Kind.CONFIRM):
+        mesh.deliver("a", message)  # the request overtakes its push, so it must be queued
+    mesh.drain()
+    assert ([], "write") == (mesh.rejections("b"), mesh["a"].committed[-1])
