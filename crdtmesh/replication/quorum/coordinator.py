@@ -224,6 +224,8 @@ class Coordinator:
 
     def flush(self) -> None:
         """Sends the quorum writes collected since the last call, and recounts responses if the voters have changed."""
+        if self._choice.tracks_too_many:
+            self._choice.track_only(self.writes.systems() | {read.key.system for read in self._reads.values()})
         if self.writes.flush() or self._reads:
             self._follow_voters()
 

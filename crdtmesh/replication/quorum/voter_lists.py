@@ -27,6 +27,8 @@ class VoterLists:
         """Returns the voters of a system. The same object is returned until a list changes."""
         systems = self._kernel.systems
         own, mesh = systems.read(voters_key(system)), systems.read(voters_key(MESH_SYSTEM))
+        if own is None:  # share the mesh's cache entry, because clients can name any number of unknown systems
+            system, own = MESH_SYSTEM, mesh
         versions = (own.version if own is not None else 0, mesh.version if mesh is not None else 0)
         cached = self._cached.get(system)
         if cached is None or cached[0] != versions:

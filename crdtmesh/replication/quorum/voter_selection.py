@@ -1,11 +1,16 @@
 """Chooses the voters to which a coordinator sends a request first, and detects when the voters change."""
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.quorum.recovery import Recovery
 from crdtmesh.replication.quorum.requests import Waiter, count
 from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
+
+# With more tracked systems than this, the systems without an open request are dropped. Clients can name any number of
+# systems, and every flush checks all tracked systems.
+_TRACKED_MAX: Final = 16
 
 
 class VoterSelection:
@@ -17,14 +22,23 @@ class VoterSelection:
         self._recovery = recovery
         # The peers that failed to respond to a request in time, and have not responded since. They are asked last.
         self._slow: dict[str, None] = {}
-        # For each system that has had a request: its voters, and whether this node counted toward quorum, at the last
-        # check.
+        # For each system that has had a request recently: its voters, and whether this node counted toward quorum, at
+        # the last check.
         self._tracked: dict[str, tuple[frozenset[str], bool]] = {}
 
     def track(self, system: str) -> None:
         """Includes a system in the checks of `have_voters_changed`."""
         if system not in self._tracked:
             self._tracked[system] = self._voters.of(system), self._recovery.counts(system)
+
+    @property
+    def tracks_too_many(self) -> bool:
+        """Whether so many systems are tracked that the caller should call `track_only`."""
+        return len(self._tracked) > _TRACKED_MAX
+
+    def track_only(self, systems: set[str]) -> None:
+        """Stops tracking all systems except these, which have open requests."""
+        self._tracked = {system: state for system, state in self._tracked.items() if system in systems}
 
     def have_voters_changed(self) -> bool:
         """Returns True if a tracked system's voters, or whether this node counts, changed since the last call."""

@@ -92,6 +92,10 @@ class QuorumWrites:
         self._kernel.due.add(FlushStep.COORDINATOR)
         self.add(batch, Waiter(ticket, level, now_ns + timeout_ns, Committed(ticket), claims), widen_ns)
 
+    def systems(self) -> set[str]:
+        """Returns the systems that have open writes."""
+        return {batch.shard.system for batch in (*self._open.values(), *self._batches.values())}
+
     # --- responses from voters
 
     def on_confirmed(self, peer: str, number: int) -> None:

@@ -462,3 +462,14 @@ def test_catch_up_finishes_although_unwritten_entries_of_an_awaited_system_were_
     mesh.settle()
 
     assert replica.is_reconciled
+
+
+def test_reads_of_unknown_systems_leave_no_state_behind() -> None:
+    mesh = voting("abc")
+    for number in range(100):
+        mesh.read_at("a", EntryKey(f"tenant {number}", "list", "ORSet"), level="majority", ticket=number)
+        mesh.drain()
+    quorum = mesh["a"].replica._quorum
+    assert 100 == len(mesh["a"].of(ReadAt))
+    assert len(quorum.coordinator._choice._tracked) < 20
+    assert ["_mesh"] == list(quorum.voters._cached)
