@@ -133,8 +133,8 @@ class Removals:
         while len(self.voters.of(MESH_SYSTEM)) > 1 and self.voters.systems_of(node):
             with contextlib.suppress(LevelUnreached, CommitLost):
                 await self.remove(node)
-                continue
-            await asyncio.sleep(_WITHDRAWAL_PAUSE_S)
+            if self.voters.systems_of(node):  # also after a return, because a failed disk leaves the lists unchanged
+                await asyncio.sleep(_WITHDRAWAL_PAUSE_S)
 
     async def propagate(self) -> None:
         """Waits until a majority has this node's version of the voter list. Returns without an error on a timeout."""

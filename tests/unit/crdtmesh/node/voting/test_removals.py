@@ -149,3 +149,22 @@ async def test_voter_that_confirms_a_removal_has_all_earlier_writes_and_promises
     assert read is not None
     assert ("milk",) == read.value()
     assert ballot == nodes["a"].replica._quorum.promises.of(TILL)
+
+
+async def test_withdrawal_pauses_if_the_disk_refuses_the_removal(monkeypatch: pytest.MonkeyPatch) -> None:
+    # With an older peer, this removal awaits nothing, so retrying without a pause would block the event loop.
+    nodes = await mesh(*"ab")
+    nodes["a"].persisted(1, "disk full")
+    own, attempts = removals_at("a", nodes["a"], older="b"), []
+    remove = own.voters.remove
+
+    def counted(node: str) -> list[str]:
+        attempts.append(node)
+        assert len(attempts) < 10
+        return remove(node)
+
+    monkeypatch.setattr(own.voters, "remove", counted)
+    own.withdraw()
+    await asyncio.sleep(0.01)
+    own.close()
+    assert ["a"] == attempts
