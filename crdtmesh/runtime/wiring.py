@@ -136,6 +136,7 @@ class Parts:
             kernel,
             store=store,
             instances=self.instances,
+            lifecycle=self.lifecycle,
             router=self.router,
             routes=self.routes,
             turns=self.turns,

@@ -4,7 +4,8 @@ Each job's record is a linearizable register, as in CASPaxos, that holds its own
 more than once, but an outcome is reported only when it is final.
 
 Read `jobs` first, then `records` for the stored format and `agreement` for the ballots. `submissions` accepts jobs,
-`slots` and `ready` place them, `attempts` runs them, and `failover` decides on takeovers.
+`slots` and `ready` place them, `initialization` prepares their hosts, `attempts` runs them, and `failover` decides on
+takeovers.
 
 The normal sequence for a job with a generated id:
 

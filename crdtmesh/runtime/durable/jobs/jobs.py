@@ -28,19 +28,21 @@ from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.attempts import MS_NS, Attempts
 from crdtmesh.runtime.durable.jobs.failover import Failover
+from crdtmesh.runtime.durable.jobs.initialization import Initialization
 from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind, Run
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
 from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
-from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, UPGRADE_MS_MAX, decide
+from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Host, Turn
+from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
@@ -73,6 +75,7 @@ class Jobs:
         *,
         store: JobStore,
         instances: Instances,
+        lifecycle: Lifecycle,
         router: Router,
         routes: PeerCalls,
         turns: Turns,
@@ -87,6 +90,7 @@ class Jobs:
         self._replies = replies
         self._waiters = JobWaiters(replies)
         self._ready = ReadyJobs()
+        self._initialization = Initialization(kernel, lifecycle)
         self._failover = Failover(kernel, store, instances, routes)
         self._slots = Slots(kernel, store, instances=instances, routes=routes, router=router)
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
@@ -355,6 +359,8 @@ class Jobs:
 
     def settle(self) -> None:
         """Ends a loop iteration: collects the jobs' results, starts consensus rounds, and starts queued jobs."""
+        for kind in self._initialization.take_ended():
+            self._wake(kind)
         if not (self._woken or self._attempts.is_busy or self._agreement.is_ballot_wanted):
             return
         self._attempts.collect()
@@ -388,22 +394,19 @@ class Jobs:
     def _place(self, record: Record) -> bool:
         """Starts a job on a local host, or makes another node its owner. Returns False if the job has to wait.
 
-        Fails the job if it has been due for a day and none of its actor's hosts can run it.
+        Fails the job if it has been due for a day and no host can run it (`Slots.failure_of`).
         """
         job = record.job
         is_owner = self._may_start_as_owner(job)
         place = self._slots.choose(job, self._attempts.hosts_with_suspect(), may_transfer=is_owner)
         if isinstance(place, Host):
-            return self._attempts.begin(record, place, is_failover=not is_owner)
+            is_ready = self._initialization.prepare(job.kind, place)
+            return is_ready and self._attempts.begin(record, place, is_failover=not is_owner)
         if place is not None:
             self._store.write(record, job._replace(node=place, due_ms=0, is_placed=True))
             return True
-        if not is_owner or not self._slots.lacks_action(job):
-            return False
-        message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more, or the actor has a state"
-        failure = CallFailure(0, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, message)
-        age_ms = self._kernel.agreed_ms - (job.asked_ms or self._kernel.agreed_ms)
-        if decide(JOB_DEFAULTS, None, failure, attempts=0, age_ms=age_ms, name=job.id) is not None:
+        failure = self._slots.failure_of(job) if is_owner else None
+        if failure is None:
             return False
         self._agreement.propose(record, job._replace(ending=failure))
         return True

@@ -8,10 +8,15 @@ with the actors that they host, and their load is known from the replicated reco
 from collections.abc import Collection
 from typing import Final
 
+from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT, StateKind
+from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.messages import HostId
+from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.scheduler import UNKNOWN_ACTOR_NS
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Host
@@ -39,6 +44,7 @@ class Slots:
         self._routes = routes
         self._router = router
         self._held_until: dict[Kind, int] = {}
+        self._started_ns = kernel.now_ns
 
     def received(self, kind: Kind) -> None:
         """Pauses onward transfers for `HOLD_NS` after a job was transferred here. A running pause is not extended."""
@@ -72,7 +78,7 @@ class Slots:
         free = [
             host for host in hosts if _busy(host, kind) < limit and not (job.is_suspect and host.id in with_suspect)
         ]
-        host = min(free, key=lambda each: _busy(each, kind), default=None)
+        host = min(free, key=lambda each: (pending_init(each, job.actor) is not None, _busy(each, kind)), default=None)
         if not may_transfer or job.is_suspect or (host is not None and job.is_placed):
             return host
         if not self._kernel.lease.is_current:  # without a majority, the other node may be unreachable too
@@ -81,7 +87,26 @@ class Slots:
         own = 1.0 if host is None else sum(_busy(each, kind) for each in hosts) / (limit * len(hosts))
         return node if node and utilisation < min(own, 1.0) else host
 
-    def lacks_action(self, job: Job) -> bool:
+    def failure_of(self, job: Job) -> CallFailure | None:
+        """Returns the failure of a job that has been due for a day and that no host can run; None if it should wait."""
+        if not job.asked_ms or self._kernel.agreed_ms - job.asked_ms < UPGRADE_MS_MAX:
+            return None
+        if self._lacks_action(job):
+            message = f"no host of actor {job.actor} has the action {job.action!r:.64} any more"
+            return CallFailure(0, ErrorCode.UNKNOWN_ACTION, Outcome.NOT_APPLIED, f"{message}, or the actor has a state")
+        if self._is_undeclared(job):
+            message = f"no host has declared actor {job.actor} within a day of the job's due time"
+            return CallFailure(0, ErrorCode.UNKNOWN_ACTOR, Outcome.NOT_APPLIED, message)
+        return None
+
+    def _is_undeclared(self, job: Job) -> bool:
+        """Whether no node knows the job's actor, although hosts and peers have had time to connect."""
+        kernel, actor = self._kernel, declared_as(job.actor)
+        if kernel.now_ns < self._started_ns + UNKNOWN_ACTOR_NS or not kernel.lease.may_take_over:
+            return False
+        return not (self._hosts.definition(actor) or self._offers.nodes(actor) or self._offers.ever_offered(actor))
+
+    def _lacks_action(self, job: Job) -> bool:
         """Whether the job's actor has hosts, and none of them in the whole mesh can run the job's action as a job."""
         hosts, offers = self._hosts.with_latest_definition(job.actor), self._offers.by_node(job.actor).values()
         if any(_host_can_run(host, job) for host in hosts):

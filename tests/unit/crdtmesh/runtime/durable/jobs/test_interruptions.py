@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import JOB_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import voters_key
@@ -13,7 +14,7 @@ from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
 from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import GRACE_MS, running_at_a
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, TYPE_URL, definition
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, TYPE_URL, Node, definition
 
 
 def remove_voter(cluster, name, *, at):
@@ -121,3 +122,42 @@ def test_job_whose_actor_has_gained_a_state_waits_and_then_becomes_a_dead_letter
     assert ([], False) == (newer.take(), job(node).is_final)
     node.advance(UPGRADE_MS_MAX)
     assert "has a state" in job(node).failure.message
+
+
+def test_job_of_an_actor_that_no_host_has_declared_becomes_a_dead_letter_after_a_day():
+    node, host = node_with_host()
+    typo = ECHO._replace(name="ecko")
+    effect = Invocation(typo, "echo", TYPE_URL, b"", True, None, {JOB_METADATA: "j1"}, node.wall_ms + 1, ())
+    node.call(STOCK, "increment")
+    did = TurnEffects((Operation("increment", (1,)),), workflow=Workflow((effect,), None, None))
+    host.answer([(host.take()[0].number, TYPE_URL, b"", did)], [])
+    node.advance(1)
+    for delay_ms in (UPGRADE_MS_MAX, 6_000, 6_000):
+        node.advance(delay_ms)
+    (letter,) = node.runtime.dead_letters
+    assert f"no host has declared actor {typo}" in letter.reason
+
+
+@pytest.mark.parametrize("is_away", [False, True], ids=["removed", "its node is down"])
+def test_job_becomes_a_dead_letter_after_a_day_if_no_node_knows_its_actor_any_more(is_away):
+    node, _ = node_with_host()
+    other, render = Node("b"), ECHO._replace(name="render")
+    other.connect(definition(render))
+    node.runtime.remote_offers_changed({"b": other.runtime.offers()})
+    node.reply(submit(node, actor=render))
+    node.runtime.remote_offers_changed({})
+    node.runtime.instances.remote_offers.ever_offered = lambda _: is_away
+    node.advance(UPGRADE_MS_MAX - 60_000)
+    assert not job(node).is_final
+    node.advance(120_000)
+    reasons = [letter.reason for letter in node.runtime.dead_letters]
+    expected = f"unknown_actor: no host has declared actor {render} within a day of the job's due time"
+    assert ([] if is_away else [expected]) == reasons
+
+
+def test_job_of_a_declared_actor_waits_for_its_host_for_more_than_a_day():
+    node, host = node_with_host()
+    node.lose(host)
+    submit(node)
+    node.advance(2 * UPGRADE_MS_MAX)
+    assert 1 == len(node.connect(definition(ECHO)).take())
