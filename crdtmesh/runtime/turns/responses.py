@@ -175,10 +175,9 @@ class Responses:
         in_flight = activation.in_flight
         while in_flight and in_flight[0].phase is TurnPhase.READ_PENDING:
             self._answer_pending_read(activation, in_flight.popleft(), now_ns)
-        if in_flight and in_flight[0].is_one_way:
-            in_flight[0].deadline_ns = now_ns + self._one_way_ns
-            self._turns.deadlines.add(in_flight[0].deadline_ns, in_flight[0].number)
-        if not in_flight:
+        if in_flight:
+            self._restart_timeout(in_flight[0], now_ns)
+        else:
             if activation.view is not None:
                 self._turns.close_view(activation)
             if activation.phase is Phase.DRAINING:
@@ -187,6 +186,17 @@ class Responses:
             self._turns.queue_fold(activation, now_ns)
         if activation.mailbox:
             self._turns.pump(activation, now_ns=now_ns)
+
+    def _restart_timeout(self, turn: Turn, now_ns: int) -> None:
+        """Gives a one-way or durable call one timeout from now, because its host has finished the turns before it."""
+        extra = turn.call[6]
+        if turn.is_one_way:
+            turn.deadline_ns = now_ns + self._one_way_ns
+        elif extra is not None and extra.is_kept and now_ns + turn.call[5] * MS_NS < turn.deadline_ns:
+            turn.deadline_ns = now_ns + turn.call[5] * MS_NS
+        else:
+            return
+        self._turns.deadlines.add(turn.deadline_ns, turn.number)
 
     def _answer_pending_read(self, activation: Activation, turn: Turn, now_ns: int) -> None:
         if turn.caller is None:

@@ -545,3 +545,19 @@ def test_time_behind_earlier_calls_does_not_count_toward_the_timeout_of_a_durabl
         node.advance(5_000)
         assert [] == host.cancelled
     assert count == len(ran) == len(set(ran))
+
+
+def test_hung_durable_call_times_out_on_time_although_it_was_dispatched_after_others():
+    node = Node()
+    host = node.connect(definition(ECHO))
+    for _ in range(10):
+        node.call(ECHO, "echo", extra=later(node, 1))
+    node.advance(1)
+    *earlier, hung = host.take()
+    host.answer([(turn.number, TYPE_URL, b"", ()) for turn in earlier], [])
+    node.advance(RuntimeOptions().timeout_one_way_ms - 1)
+    host.take()
+    assert [] == host.cancelled
+    node.advance(1)
+    host.take()
+    assert [hung.number] == host.cancelled
