@@ -12,7 +12,8 @@ from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 
 # Limit on the names that are kept, at about 200 bytes each; the oldest is dropped first. A client with its own
-# connection needs one name. Other clients need one for each call.
+# connection needs one name. Other clients need one for each call. The limit applies to each kind separately, so that
+# many calls do not displace the name of an open connection.
 NAMES_MAX: Final = 10_000
 
 
@@ -20,13 +21,15 @@ class CallerNames:
     """The names under which clients authenticated, kept after they disconnect for entries' change histories."""
 
     def __init__(self) -> None:
-        self._names: dict[tuple[CallerId, int], str] = {}
+        self._of_callers: dict[tuple[CallerId, int], str] = {}
+        self._of_calls: dict[tuple[CallerId, int], str] = {}
 
     def note(self, caller: CallerId, name: str, *, call: int = 0) -> None:
         """Records a client's authenticated name for one call, or for all calls of the caller if `call` is 0."""
-        if len(self._names) >= NAMES_MAX:
-            del self._names[next(iter(self._names))]
-        self._names[caller, call] = name
+        names = self._of_calls if call else self._of_callers
+        if len(names) >= NAMES_MAX:
+            del names[next(iter(names))]
+        names[caller, call] = name
 
     def of(self, cause: Cause) -> str:
         """Returns who made a call: an actor, a forwarding node, or a client. Empty if this node made the call."""
@@ -38,4 +41,4 @@ class CallerNames:
         if caller.id is None:
             forwarded = "" if cause.extra is None else cause.extra.metadata.get(CALLER_METADATA, "")
             return forwarded or f"node/{caller.peer}"
-        return self._names.get((caller.id, cause.call)) or self._names.get((caller.id, 0), LOCAL_CALLER)
+        return self._of_calls.get((caller.id, cause.call)) or self._of_callers.get((caller.id, 0), LOCAL_CALLER)

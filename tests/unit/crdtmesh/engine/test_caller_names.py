@@ -38,3 +38,12 @@ def test_the_oldest_names_are_forgotten() -> None:
         names.note(UNARY, f"client/{call}", call=call)
 
     assert ["local", "client/2"] == [name(names, Caller(UNARY, None), call) for call in (1, 2)]
+
+
+def test_stream_keeps_its_name_while_other_clients_make_many_calls() -> None:
+    names = CallerNames()
+    names.note(STREAM, "client/shop")
+    for call in range(1, NAMES_MAX + 2):
+        names.note(UNARY, "operator/ann", call=call)
+
+    assert "client/shop" == name(names, Caller(STREAM, None))
