@@ -141,7 +141,9 @@ class Engine:
         Send commands through this method. Use `engine.runtime` directly only for reads.
         """
         self.wake()
-        runtime = self.runtime.at(self._clock_ns(), self._wall_ms())
+        now_ns = self._clock_ns()
+        self.replica.at(now_ns)
+        runtime = self.runtime.at(now_ns, self._wall_ms())
         try:
             self._replica_events()
         except Exception:

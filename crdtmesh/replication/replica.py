@@ -717,6 +717,14 @@ class Replica:
 
     # --- driving the core
 
+    def at(self, now_ns: int) -> None:
+        """Sets the time from which the operation ids of the following updates are retained.
+
+        Call it before an update that does not directly follow a `tick`. An idle node without peers may not have ticked
+        for hours, and the next tick would then remove the new id at once.
+        """
+        self._expiry.now_ns = now_ns
+
     def tick(self, *, now_ns: int, wall_ms: int) -> None:
         """Runs the timers, removals of expired entries and maintenance tasks that are due."""
         kernel = self._kernel

@@ -102,7 +102,7 @@ class Expiry:
         changed: called when an entry becomes hidden or visible again.
 
     Attributes:
-        wall_ms, now_ns: wall clock and monotonic time, as of the last tick.
+        wall_ms, now_ns: wall clock and monotonic time, as of the last tick. `Replica.at` also sets `now_ns`.
         due_ms: the earliest wall-clock time in the queue; NEVER_DUE_MS if the queue is empty.
     """
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 
 import pytest
 
@@ -41,7 +42,7 @@ KEY = EntryKey("shops", "stock", "PNCounter")
 class Bench:
     """An engine that records its writes, its messages and its replies."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
         replica = Replica(
             ReplicationOptions(), node="a", replica_id=bytes(16), rng=random.Random(1), now_ns=0, wall_ms=1_000
         )
@@ -57,7 +58,7 @@ class Bench:
         self.takes = True
         self.replies: list[tuple[int, str, bytes]] = []
         self.failures: list[int] = []
-        self.engine = Engine(replica, runtime, write=self._write, send=self._send)
+        self.engine = Engine(replica, runtime, write=self._write, send=self._send, clock_ns=clock_ns)
 
     def deliver_replies(self, columns: ReplyColumns) -> None:
         self.replies += zip(columns.ids, columns.type_urls, columns.payloads, strict=True)
@@ -440,3 +441,17 @@ async def test_invalid_session_token_leaves_no_ticket_of_an_earlier_token(bench)
         await requests.await_tokens([bench.engine.replica.token(KEY), b"x"], timeout_ns=1)
     await bench.engine.flushed()
     assert {} == requests._tickets._waiting
+
+
+async def test_operation_id_is_remembered_if_its_update_ends_a_long_idle_period() -> None:
+    # A node without peers does not tick while it is idle. The id's retention must not count from the last tick.
+    now_ns = 0
+    bench = Bench(lambda: now_ns)
+    engine, caller = bench.engine, bench.engine.open_caller(bench)
+    engine._wall_ms = lambda: 1_000 + now_ns // 10**6
+    await engine.flushed()
+    now_ns = 3_600 * 10**9
+    for number in (1, 2):
+        engine.woken().update(caller, number, Update(KEY, (Operation("increment", (5,)),), operation_id="once"))
+        await engine.flushed()
+    assert 5 == engine.replica.read(KEY).value()
