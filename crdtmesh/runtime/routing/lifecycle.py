@@ -421,7 +421,7 @@ class Lifecycle:
             # It is busy or was used recently. Check again after at least half of its timeout.
             later_ns = max(activation.idle_deadline_ns, now_ns + activation.definition.idle_timeout_ns // 2)
             heappush(idle, (later_ns, order, activation))
-        if len(idle) > 2 * len(self.activations) + 1_024:
+        if len(idle) > 2 * (len(self.activations) + len(self.by_key)) + 1_024:  # registers are only in `by_key`
             idle[:] = [item for item in idle if item[2].phase is not Phase.COLD]
             heapify(idle)
 

@@ -26,7 +26,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
-from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
+from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.placement import LOCAL, NOWHERE, Place, Site
 from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Host, Turn
 from crdtmesh.runtime.routing.cancellation import CallCancellation
@@ -184,9 +184,11 @@ class Router:
         agreed: list[Activation] = []
         for each in keys:
             own = self._lifecycle.by_key.get(each) or self._lifecycle.activate_without_host(each, now_ns=now_ns)
-            if own is None:
+            if own is None or any(earlier.phase is Phase.COLD for earlier in agreed):
                 self._refuse_activation(turn)
                 return
+            if update.others:
+                own.used_ns = now_ns  # so that the activation for the next entry evicts another one
             agreed.append(own)
         if agreed:
             # Each entry that is written under a ballot needs an activation that holds that ballot. Queue the update at

@@ -118,8 +118,14 @@ def from_plain(value: Any) -> OpaqueState:
 
 
 def is_state(value: Any) -> bool:
-    """Whether a register's value is in the format of an opaque state."""
-    return isinstance(value, list | tuple) and len(value) == 3 and isinstance(value[2], Mapping)
+    """Whether a register's value is in the format of an opaque state, so that `from_plain` loses none of it.
+
+    A user's value may be a list of three items as well.
+    """
+    match value:
+        case [str(), bytes(), Mapping() as tags]:
+            return all(isinstance(text, str) or name in OWN_TAGS for name, text in tags.items())
+    return False
 
 
 def lineage_of(value: Any) -> Lineage:

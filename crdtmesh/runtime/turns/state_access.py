@@ -199,8 +199,10 @@ class StateAccess:
             if has_swap(update.operations):
                 self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, _NO_BALLOT)
                 return
-            own = self._owners(update) if update.others else []
-            if own and any(not each.is_ready(now_ns) for each in own):
+            keys = self.ballot_keys(update) if update.others else []
+            own = [self.activations[each] for each in keys if each in self.activations]
+            # An activation may have been passivated while the update waited for another entry's ballot.
+            if keys and (len(own) < len(keys) or any(not each.is_ready(now_ns) for each in own)):
                 turn.activation = None
                 self.displaced.append(turn)
                 self._timers.arm_by(TimedTask.RESUME, 0)
@@ -383,10 +385,6 @@ class StateAccess:
             if each.type_name == OPAQUE_TYPE and (has_swap(operations) or self._lineage(each).stamps)
         ]
 
-    def _owners(self, update: Update) -> list[Activation]:
-        """Returns the existing activations of those entries of an update that must be written under a ballot."""
-        return [self.activations[each] for each in self.ballot_keys(update) if each in self.activations]
-
     def ensure_voters(self, key: EntryKey, *, wall_ms: int) -> None:
         """Creates an empty entry if its actor system has no voters yet, so that a ballot can be requested."""
         self._registers.ensure_voters(key, wall_ms=wall_ms)
@@ -414,7 +412,7 @@ class StateAccess:
         following = lineage.following()
         return [
             Operation("set", (opaque.to_plain(opaque.from_plain(each.arguments[0]), following),))
-            if each.name == "set" and opaque.is_state(*each.arguments)
+            if each.name == "set" and len(each.arguments) == 1 and opaque.is_state(each.arguments[0])
             else each
             for each in operations
         ]

@@ -1,5 +1,6 @@
 """Writes to a linearizable register have one order, at any node and under any partition."""
 
+import heapq
 import json
 from typing import Any
 
@@ -12,15 +13,17 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.replication.watch.subscription import Selection
 from crdtmesh.replication.watch.watches import Watches, WatchOptions
+from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED, STATE_REPEATED, STATE_UNCHANGED
+from crdtmesh.runtime.routing import lifecycle
 from crdtmesh.runtime.state.linearizable_registers import current, found_in, state_of
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.state.state_lineage import NO_LINEAGE, NUMBER_BITS, WRITES_MAX, stamp
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from gossip.timers import Timers
 from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster, answer
-from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, definition
 
 SEAT = EntryKey(SYSTEM, "seat", "LWWRegister")
 
@@ -392,3 +395,67 @@ def test_value_reads_as_it_was_written(value: Any) -> None:
 def test_register_in_a_foreign_format_is_read_unchanged() -> None:
     for value in (None, "anna", ["crdtmesh/value", b"", "no tags"], ["crdtmesh/value", b"", {}]):
         assert 0 == found_in(value).version
+
+
+@pytest.mark.parametrize("value", [("anna", 3, {"row": "F"}), ("ticket.pdf", b"%PDF", {"pages": 2})])
+def test_list_that_resembles_the_state_of_an_actor_is_stored_unchanged(value):
+    mesh = Seats()
+    mesh.take("a", value)
+    assert [value] * 3 == mesh.values()
+    assert STATE_CHANGED == mesh.told("b", mesh.ask("b", "compare_and_set", value, "bob"))[0]
+
+
+@pytest.mark.parametrize("arguments", [(), (1, 2)])
+def test_set_with_the_wrong_arguments_is_refused_after_a_redeploy_has_ended_the_ballots(arguments):
+    node = Node()
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    node.reply(node.update(SEAT, "swap", "anna"))
+    node.connect(definition(ActorAddress(SYSTEM, SEAT.key), is_stateful=True, is_available=True, is_eager=True))
+    assert ErrorCode.INVALID_OPERATION == node.failure(node.update(SEAT, "set", *arguments)).code
+
+
+def test_update_of_two_registers_does_not_evict_the_activation_that_it_needs():
+    node = Node(activations_max=2)
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    first, second, other = (SEAT._replace(key=f"{{row}}{name}") for name in ("first", "second", "other"))
+    for key in (second, first, other):
+        node.reply(node.update(key, "swap", ("url", b"old", {})))
+        node.advance(1)
+    call = node.update_all([(key, [Operation("set", (("url", b"new", {}),))]) for key in (first, second)])
+    node.advance(1)
+    node.reply(call)
+
+
+def test_idle_registers_do_not_make_each_passivation_scan_all_activations(monkeypatch):
+    node = Node()
+    node.enlist("a")
+    node.runtime.use_ballots(has_ballots=True)
+    scans = []
+    monkeypatch.setattr(lifecycle, "heapify", lambda items: scans.append(heapq.heapify(items)))
+    for number in range(1_100):
+        node.update(SEAT._replace(key=f"seat{number}"), "swap", "anna")
+        node.advance(1)
+    node.advance(8_900)
+    for _ in range(50):
+        node.advance(1)
+    assert len(scans) <= 1
+
+
+def test_update_of_two_registers_takes_a_new_ballot_for_a_register_that_was_passivated_meanwhile():
+    mesh = Seats()
+    node = mesh.nodes["a"]
+    actor = ActorAddress(SYSTEM, "{row}first")
+    first, second = (SEAT._replace(key=f"{{row}}{name}") for name in ("first", "second"))
+    mesh.ask("b", "swap", ("url", b"old", {}), key=second)
+    mesh.take("a", "anna", key=first)
+    node.connect(definition(actor, is_stateful=True, is_eager=True, deactivation_timeout_ms=100))
+    mesh.deliver()
+    call = node.update_all([(first, [Operation("set", ("bob",))]), (second, [Operation("clear")])])
+    node.advance(200)  # the ballot for `second` is still on its way
+    mesh.deliver()
+    for _ in range(3):
+        mesh.advance(1)
+    assert ErrorCode.INVALID_OPERATION == node.failure(call).code
+    assert ["anna"] * 3 == mesh.values(first)
