@@ -164,7 +164,7 @@ class CronSchedules:
         self._to_check: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
         # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
-        self._declared: dict[EntryKey, CronSchedule] = {}
+        self._declared: dict[ActorAddress, dict[EntryKey, CronSchedule]] = {}
         # The latest stored progress (`last_ms`) of any schedule. Comparing it with the clock detects that the clock was
         # set back, without checking every schedule.
         self._highest_ms = 0
@@ -287,14 +287,14 @@ class CronSchedules:
         known = self._known.get(definition.address, {})
         for key in [key for key in wanted if key not in known and key not in self._changing]:
             if self.can_store(wanted[key].times):
-                self._declared[key] = wanted[key]
+                self._declared.setdefault(definition.address, {})[key] = wanted[key]
                 self.change(key, wanted[key])
         self.end(definition.address, but=wanted.keys())
 
     def end(self, actor: ActorAddress, but: Collection[EntryKey] = ()) -> None:
         """Removes the cron schedules that an actor's code has declared, except those whose keys are in `but`."""
-        for key in [key for key, declared in self._declared.items() if declared.actor == actor and key not in but]:
-            del self._declared[key]
+        if declared := {key: each for key, each in self._declared.pop(actor, {}).items() if key in but}:
+            self._declared[actor] = declared
         for key, known in list(self._known.get(actor, {}).items()):
             if not (known.schedule.by or key in but or key in self._changing):
                 self.change(key, None)
@@ -316,7 +316,9 @@ class CronSchedules:
                 self._failed(key, schedule or before, answer)
             else:
                 self.problems.pop(key, None)
-                self._declared.pop(key, None)
+                actor = actor_of(key)
+                if self._declared.get(actor, {}).pop(key, None) and not self._declared[actor]:
+                    del self._declared[actor]
                 if key in self._to_check:  # another node may have written first, or the actor may have been stopped
                     self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
                 elif self._find(key) is not None:
@@ -362,10 +364,11 @@ class CronSchedules:
         If there may be calls to store, queues the bucket for `take`. Also retries the creation or removal of a
         declared schedule.
         """
+        actor = actor_of(key)
         if key in self._to_check and key not in self._changing:
             self._to_check.remove(key)
-            if not self._redeclare(actor_of(key)):
-                self.end(actor_of(key))
+            if not self._redeclare(actor):
+                self.end(actor)
         if is_bucket(key):
             self._ready[key] = None
         elif (known := self._find(key)) is not None:
@@ -374,10 +377,10 @@ class CronSchedules:
                 self._buckets[bucket].due[key] = self._ready[bucket] = None
             else:  # it is not due, so set its wake-up again; none is left if the clock was set back
                 self._schedules.schedule_at(known.due_ms, key)
-        elif key in self._declared and key not in self._changing and self._owns(self._declared[key].actor):
-            self.change(key, self._declared[key])
+        elif key in self._declared.get(actor, {}) and key not in self._changing and self._owns(actor):
+            self.change(key, self._declared[actor][key])
         else:
-            self._redeclare(actor_of(key))
+            self._redeclare(actor)
 
     def take(self) -> None:
         """Starts the writes that store calls for due occurrences, up to `BUCKETS_IN_FLIGHT_MAX` at once."""
