@@ -144,8 +144,8 @@ class Scheduler:
             (is_sweep, self._retention.due),
             (is_followed, self.projections.due),
         )
-        # For each timer, the number of its latest call. A timer does not fire while that call is in flight.
-        self._timer_calls: dict[tuple[ActorAddress, str], int] = {}
+        # By actor and action, the number of a timer's latest call. A timer does not fire while it is in flight.
+        self._timer_calls: dict[ActorAddress, dict[str, int]] = {}
         # The locally hosted actors that declare cron schedules and are not templates or pools. Their schedules start
         # without an activation. The dict is an ordered set.
         self._with_crons: dict[ActorAddress, None] = {}
@@ -210,8 +210,7 @@ class Scheduler:
     def end(self, actor: ActorAddress) -> None:
         """Ends the timers of an actor on this node."""
         self._timers.stop(actor)
-        for timer in [timer for timer in self._timer_calls if timer[0] == actor]:
-            del self._timer_calls[timer]
+        self._timer_calls.pop(actor, None)
 
     # --- changed entries
 
@@ -433,23 +432,21 @@ class Scheduler:
         """Has `_take_over` compare an actor's cron schedules with its code. Returns False if the actor is stopped."""
         if actor not in self._timed:
             return False
-        self._timed.spawned(actor)
+        self._timed.recheck(actor)
         self._arm()
         return True
 
     def _fire_timer(self, actor: ActorAddress, action: str) -> None:
-        before = self._timer_calls.get((actor, action))
+        before = self._timer_calls.get(actor, {}).get(action)
         if before is not None and self._workflows.is_in_flight(before):
             return
         if not self._router.owns(actor):  # the new owner finds the actor in the registry, and runs its timers
-            self._timers.stop(actor)
-            self._timer_calls.pop((actor, action), None)
+            self.end(actor)
             return
         definition = self._hosts.definition(actor)
         if definition is not None and action not in dict(definition.timers):
             self._timers.activated(definition, now_ns=self._kernel.now_ns)  # the actor was redeclared with other timers
             return
         extra = CallExtra({}, actor)
-        self._timer_calls[actor, action] = self._workflows.call(
-            actor, action, NOOP_URL, b"", extra, now_ns=self._kernel.now_ns
-        )
+        number = self._workflows.call(actor, action, NOOP_URL, b"", extra, now_ns=self._kernel.now_ns)
+        self._timer_calls.setdefault(actor, {})[action] = number

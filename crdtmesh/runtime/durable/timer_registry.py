@@ -35,6 +35,8 @@ class TimerRegistry:
         # A dict is used as an ordered set.
         self._known: dict[ActorAddress, None] = {}
         self._candidates: deque[ActorAddress] = deque()
+        # The candidates that must be checked even if they are not registered yet.
+        self._spawned: dict[ActorAddress, None] = {}
         for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
             self.changed(key)
 
@@ -48,6 +50,7 @@ class TimerRegistry:
 
     def forget(self, actor: ActorAddress, *, wall_ms: int) -> None:
         """Unregisters a stopped or deleted actor. No node runs its timers until it is activated again."""
+        self._spawned.pop(actor, None)
         if actor in self._known:
             self._update(actor, "disable", wall_ms)
             # Forget the actor now, without waiting for the replica's change event. Otherwise `remember` would do
@@ -76,17 +79,25 @@ class TimerRegistry:
 
     def spawned(self, actor: ActorAddress) -> None:
         """Queues an actor for `take_candidates`, so that this node starts its timers and schedules if it owns it."""
+        self._spawned[actor] = None
+        self._candidates.append(actor)
+
+    def recheck(self, actor: ActorAddress) -> None:
+        """Queues a registered actor for `take_candidates`, which skips it if it has been stopped by then."""
         self._candidates.append(actor)
 
     def owners_changed(self) -> None:
         """Queues all actors with timers for `take_candidates`, because their owners may have changed."""
-        self._candidates = deque(self._known)
+        self._candidates = deque({**self._known, **self._spawned})
 
     def take_candidates(self) -> Iterator[ActorAddress]:
         """Dequeues and yields up to `SLICE` actors whose timers this node may have to start."""
         candidates = self._candidates
         for _ in range(min(SLICE, len(candidates))):
-            yield candidates.popleft()
+            actor = candidates.popleft()
+            if actor in self._spawned or actor in self._known:  # otherwise it was stopped while it was queued
+                self._spawned.pop(actor, None)
+                yield actor
 
     @property
     def has_candidates(self) -> bool:

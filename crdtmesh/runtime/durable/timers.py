@@ -52,14 +52,15 @@ class Timers:
     def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
         self._kernel = kernel
         self._owns = owns
-        # Each actor's running timers as (action, period), and an epoch that grows when they are redeclared. Items of
-        # the heap `_due` from another epoch are outdated.
+        # Each actor's running timers as (action, period), and an epoch that is new each time they are started. Items of
+        # the heap `_due` from another epoch are outdated, and `_outdated` counts them.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
-        self._due: list[tuple[int, int, int, ActorAddress]] = []
+        self._due: list[tuple[int, int, ActorAddress, int]] = []
+        self._epoch = self._outdated = 0
 
     def __iter__(self) -> Iterator[tuple[ActorAddress, str, int, int]]:
         """Yields each timer: its actor and action, its period in milliseconds, and when it is due next."""
-        for due_ns, epoch, index, address in sorted(self._due):
+        for due_ns, index, address, epoch in sorted(self._due):
             timers, current = self._armed.get(address, ((), -1))
             if epoch == current:
                 yield address, *timers[index], due_ns
@@ -70,7 +71,8 @@ class Timers:
         armed = self._armed.get(address)
         if (armed[0] if armed else ()) == timers:
             return
-        epoch = armed[1] + 1 if armed else 0
+        self.stop(address)
+        epoch = self._epoch = self._epoch + 1
         self._armed[address] = timers, epoch
         now_ms = self._kernel.agreed_ms
         # A stored start time in the future came from a fast clock. If it were kept, the timer would wait a full period
@@ -85,12 +87,15 @@ class Timers:
             elapsed_ms = max(0, now_ms - starts.get(action, now_ms))
             is_missed = period_ms <= elapsed_ms and _stores_occurrences(address, period_ms)
             delay_ms = 0 if is_missed else period_ms - elapsed_ms % period_ms
-            heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
+            heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
 
     def stop(self, actor: ActorAddress) -> None:
-        """Ends the timers of an actor on this node."""
-        if self._armed.pop(actor, None) is not None:
-            self._due = [item for item in self._due if item[3] != actor]
+        """Ends the timers of an actor on this node. Amortised complexity: O(its timers)."""
+        armed = self._armed.pop(actor, None)
+        self._outdated += 0 if armed is None else len(armed[0])
+        if 2 * self._outdated > len(self._due):
+            self._due = [item for item in self._due if item[2] in self._armed and self._armed[item[2]][1] == item[3]]
+            self._outdated = 0
             heapify(self._due)
 
     def forget(self, actor: ActorAddress) -> None:
@@ -105,19 +110,20 @@ class Timers:
         """
         found = []
         while self._due and self._due[0][0] <= now_ns:
-            due_ns, epoch, index, address = heappop(self._due)
+            due_ns, index, address, epoch = heappop(self._due)
             armed = self._armed.get(address)
             if armed is None or armed[1] != epoch:
+                self._outdated -= 1
                 continue
             action, period_ms = armed[0][index]
             if period_ms >= LONG_MS_MIN and (delay_ms := self._remaining_ms(address, action, period_ms)):
-                heappush(self._due, (now_ns + delay_ms * MS_NS, epoch, index, address))
+                heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
                 continue
             if _stores_occurrences(address, period_ms) and self._owns(address):
                 self._store(address, {**self._starts(address), action: self._kernel.agreed_ms})
             period_ns = period_ms * MS_NS
             missed = (now_ns - due_ns) // period_ns
-            heappush(self._due, (due_ns + (missed + 1) * period_ns, epoch, index, address))
+            heappush(self._due, (due_ns + (missed + 1) * period_ns, index, address, epoch))
             found.append(DueTimer(address, action))
         return found
 
