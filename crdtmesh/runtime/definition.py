@@ -93,6 +93,9 @@ CHANNELS_MAX: Final = 256
 # The most timers and cron schedules that an actor may declare. Each timer costs memory for every instance of the actor
 # that has been active.
 TIMERS_MAX: Final = 64
+# The most names in each of the two lists of a projection's handler (its routes and its events). Both lists are stored
+# in one value, and take at most 2 MiB of its 3 MiB.
+HANDLER_NAMES_MAX: Final = 4_096
 
 
 class Kind(enum.IntEnum):
@@ -385,3 +388,18 @@ def _check_follows(definition: ActorDefinition) -> None:
     for follow in definition.follows:
         if follow.source == definition.address.name:
             raise RegistrationRefused(f"actor {definition.address} follows itself, which would never end")
+        _check_stored_names(definition, [follow.source, *[name for route in follow.routes for name in route]])
+    for handler in definition.handlers:
+        _check_stored_names(definition, [*handler.events, *handler.was])
+
+
+def _check_stored_names(definition: ActorDefinition, names: list[str]) -> None:
+    """Checks names that are stored with a projection's handler. They are written later, when refusing is too late."""
+    if len(names) > HANDLER_NAMES_MAX:
+        raise RegistrationRefused(
+            f"actor {definition.address}: at most {HANDLER_NAMES_MAX} names of actions or events for one handler "
+            f"expected, got {len(names)}"
+        )
+    for name in names:
+        if name:  # Spawn's subjects may leave a name empty
+            check_name(f"projection {definition.address}: source, action or event", name)

@@ -5,9 +5,11 @@ from typing import Any
 import pytest
 
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
-from crdtmesh.runtime.definition import ActorDefinition, Channel, Kind, StateKind
+from crdtmesh.runtime.definition import ActorDefinition, Channel, Follow, Handler, Kind, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SHOP, STOCK, Node, definition
+
+PROJECTION = {"is_stateful": True, "state_type": None, "follows": (Follow("sum", "cart"),)}
 
 
 @pytest.mark.parametrize(
@@ -28,6 +30,11 @@ from tests.unit.crdtmesh.runtime.mesh import ECHO, SHOP, STOCK, Node, definition
         ({"channels": (Channel("x"),) * 257}, "at most 256 channels expected, got 257"),
         ({"actions": frozenset({""})}, "action of actor shop/stock name of 1 to 256 bytes"),
         ({"actions": frozenset(map(str, range(1_025)))}, "at most 1024 actions expected, got 1025"),
+        (PROJECTION | {"follows": (Follow("sum", "caf\udce9"),)}, "source, action or event name of printable"),
+        (PROJECTION | {"follows": (Follow("", "cart", routes=(("a" * 257, "b"),)),)}, "expected, got 257 bytes"),
+        (PROJECTION | {"handlers": (Handler("sum", ("\ud800",)),)}, "event name of printable"),
+        (PROJECTION | {"handlers": (Handler("sum", (), ("\ud800",)),)}, "event name of printable"),
+        (PROJECTION | {"handlers": (Handler("sum", ("Put",) * 4_097),)}, "at most 4096 names"),
     ],
 )
 def test_refused_registration_says_what_to_change_and_registers_nothing(changes: dict[str, Any], message: str) -> None:
