@@ -432,7 +432,7 @@ class Router:
             turn.place_until_ns = 0
         turn.peer = None
         turn.run, turn.has_written, turn.stamp, turn.read_check_ns = None, False, NO_STAMP, 0
-        turn.to_relay = ()
+        turn.to_relay, turn.to_confirm = (), ()
         if not turn.is_wanted:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)

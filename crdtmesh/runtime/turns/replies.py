@@ -233,7 +233,8 @@ class Replies:
         """
         for turn in self._held.pop(ticket, ()):
             if is_preempted:
-                if turn.activation is not None:
+                # A multi-entry update may have been queued at an activation that needs no majority, and never reloads.
+                if turn.activation is not None and turn.activation.asks_majority:
                     turn.activation.claim.refused()
                 if len(turn.ballots) > 1:
                     message = f"an actor was taken over while {len(turn.ballots)} states were written; check each state"

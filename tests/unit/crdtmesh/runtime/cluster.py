@@ -19,8 +19,8 @@ DEFINITION = definition(TILL, is_stateful=True, state_type="shop.Till")
 class Cluster:
     """Three voters that each believe that they own the till. Its state is a string with one letter per call."""
 
-    def __init__(self, actor: ActorDefinition = DEFINITION) -> None:
-        self.nodes = {name: Node(name) for name in "abc"}
+    def __init__(self, actor: ActorDefinition = DEFINITION, **options: Any) -> None:
+        self.nodes = {name: Node(name, **options) for name in "abc"}
         self.hosts = {name: node.connect(actor) for name, node in self.nodes.items()}
         for name, node in self.nodes.items():
             node.enlist(name)

@@ -1,14 +1,17 @@
 """Updates of several entries that include opaque states, each of which is written under its own ballot."""
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.levels import MAJORITY
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.address import address_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_CHANGED
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.linearizable_registers import current
 from crdtmesh.runtime.state.opaque_state import OpaqueState
-from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster
-from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM
+from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster, answer
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, definition
 
 LOG_KEY = TILL_KEY._replace(type_name="ORSet")
 
@@ -59,9 +62,9 @@ def tills(mesh: Cluster) -> set[tuple[str, ...]]:
     }
 
 
-def with_tills() -> Cluster:
+def with_tills(**options) -> Cluster:
     """Two opaque states that one update may change, both written under ballots."""
-    mesh = Cluster()
+    mesh = Cluster(**options)
     for key in TILLS:
         mesh.nodes["a"].update_all([(key, [Operation("swap", written("1").arguments)])])
         mesh.deliver()
@@ -105,3 +108,67 @@ def test_removal_in_an_update_of_several_opaque_states_is_a_write_too() -> None:
     mesh.join("ab", "ac")
     mesh.advance(1_000)
     assert {("", "2")} == tills(mesh)
+
+
+def test_actor_without_a_ballot_continues_after_its_multi_entry_update_was_preempted() -> None:
+    mesh = with_tills()
+    node, actor = mesh.nodes["a"], address_of(SYSTEM, TILLS[0].key)
+    host = node.connect(definition(actor, is_stateful=True, is_available=True))
+    node.call(actor, "echo")
+    answer(host, "x")
+    mesh.deliver()
+    mesh.cut("ab")
+    mesh.hold("ca")
+    mesh.nodes["b"].update_all([(TILLS[1], [written("b")])])
+    mesh.deliver()
+    node.calls += 1
+    both = node.calls
+    update = Update(TILLS[0], [written("a")], [(TILLS[1], [written("a")])], level=MAJORITY)
+    node.runtime.update(CALLER, both, update)
+    mesh.deliver()
+    mesh.release("ca")
+    mesh.join("ab")
+    mesh.advance(1_000)
+    assert ErrorCode.PEER_LOST == node.failure(both).code
+    call = node.call(actor, "echo")
+    answer(host, "y")
+    mesh.deliver()
+    assert b"ay" == node.reply(call).payload
+
+
+OTHER = EntryKey(SYSTEM, "other", "LWWRegister")
+
+
+def test_multi_entry_update_does_not_evict_its_own_activation() -> None:
+    mesh = with_tills(activations_max=2)
+    node = mesh.nodes["b"]
+    for key in (TILLS[0], OTHER):
+        node.update_all([(key, [Operation("swap", written("1").arguments)])])
+        mesh.advance(10)
+    both = node.update_all([(key, [written("2")]) for key in TILLS])
+    mesh.advance(1_000)
+    assert STATE_CHANGED == node.reply(both).type_url
+    assert {("2", "2")} == tills(mesh)
+
+
+def test_update_of_more_opaque_states_than_activations_max_is_refused() -> None:
+    node = with_tills(activations_max=1).nodes["a"]
+    both = node.update_all([(key, [written("2")]) for key in TILLS[::-1]])
+    assert (ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED) == node.failure(both)[1:3]
+
+
+def test_multi_entry_update_takes_a_new_ballot_for_an_activation_that_ended_while_it_waited() -> None:
+    mesh = with_tills()
+    node = mesh.nodes["b"]
+    node.update_all([(TILLS[0], [written("b")])])
+    mesh.deliver()
+    mesh.advance(9_990)
+    mesh.hold("ab", "cb")
+    both = node.update_all([(key, [written("2")]) for key in TILLS[::-1]])
+    mesh.advance(20)  # the first till has been idle for its timeout
+    before = node.history(TILLS[0]).ballot
+    mesh.release("ab")
+    mesh.release("cb")
+    mesh.advance(100)
+    assert STATE_CHANGED == node.reply(both).type_url
+    assert node.history(TILLS[0]).ballot > before

@@ -1,14 +1,17 @@
 """Turns of an opaque actor that are in flight or queued when its activation must reload the state from a majority."""
 
+from dataclasses import replace
+
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import TurnEffects
+from crdtmesh.runtime.messages import STATE_REPEATED, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX
-from tests.unit.crdtmesh.runtime.cluster import TILL, TILL_KEY, Cluster, answer
-from tests.unit.crdtmesh.runtime.mesh import TYPE_URL
+from tests.unit.crdtmesh.runtime.cluster import DEFINITION, TILL, TILL_KEY, Cluster, answer
+from tests.unit.crdtmesh.runtime.mesh import CALLER, TYPE_URL
 
 
 def finish(host, turn, state):
@@ -106,3 +109,24 @@ def test_handler_error_does_not_reveal_an_earlier_result_that_waits_for_a_reload
     mesh.join("ab", "ac")
     mesh.advance(1_000)
     assert (code, Outcome.NOT_APPLIED) == node.failure(call)[1:3]
+
+
+def test_retried_update_does_not_confirm_the_history_events_of_its_lost_write():
+    mesh = Cluster(replace(DEFINITION, history_ms=3_600_000))
+    for each in mesh.nodes.values():
+        each.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    node = mesh.nodes["a"]
+    mesh.add("a", "1")
+    mesh.cut("ab", "ac")
+    operations = [Operation("set", (to_plain(OpaqueState("t", b"u")),))]
+    node.cancel(node.update_all([(TILL_KEY, operations)]))
+    for name in "ab":
+        mesh.nodes[name].runtime.update(CALLER, 99, Update(TILL_KEY, operations, operation_id="once"))
+        mesh.deliver()
+    mesh.join("ab", "ac")
+    for _ in range(3):
+        mesh.advance(1_000)
+    assert STATE_REPEATED == node.reply(99).type_url
+    # Otherwise event 3 could be archived before a majority has it.
+    assert 2 == node.history(TILL_KEY).events.last
+    assert node.runtime._lifecycle.by_key[TILL_KEY].archive.confirmed <= 2
