@@ -166,9 +166,9 @@ class Runtime:
             self._router.validator.awaits_host = False
         self._channels.declared(definitions)
         now_ns = self._kernel.now_ns
-        for definition in definitions:
-            self._lifecycle.redefine(definition, now_ns=now_ns)
-            if not self._router.is_draining:
+        self._lifecycle.redefine(definitions, now_ns=now_ns)
+        if not self._router.is_draining:
+            for definition in definitions:
                 self._lifecycle.activate_eagerly(definition, now_ns=now_ns)
         self._scheduler.declared(definitions)
         self.jobs.owners_changed()

@@ -18,6 +18,7 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, Kind, StateKind, check_name
 from crdtmesh.runtime.errors import SpawnRefused
+from crdtmesh.runtime.messages import ActorOffer
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
@@ -97,18 +98,23 @@ class Instances:
             return instance
         return instance._replace(parent=self.template_of(parent) or instance.parent)
 
+    def described(self, address: ActorAddress) -> ActorDefinition | ActorOffer | None:
+        """Returns the current description of an actor: a local host's definition, or else another node's offer.
+
+        The definition of a local host that has left comes last, because the actor may have been redeployed on another
+        node since then. Returns None for an unknown actor.
+        """
+        offer = None if self.hosts.has_host(address) else self.remote_offers.offer(address)
+        return self.hosts.definition(address) if offer is None else offer
+
     def kind(self, address: ActorAddress) -> Kind | None:
         """Returns the kind that a local host or another node declares for an actor; None if it is undeclared."""
-        definition: ActorDefinition | None = self.hosts.definition(address)
-        if definition is not None:
-            return definition.kind
-        offer = self.remote_offers.offer(address)
+        offer = self.described(address)
         return None if offer is None else offer.kind
 
     def has_state(self, address: ActorAddress) -> bool:
         """Whether an actor has a state, according to a local host's definition or else to another node's."""
-        named = declared_as(address)
-        offer = self.hosts.definition(named) or self.remote_offers.offer(named)
+        offer = self.described(declared_as(address))
         return offer is not None and offer.state is not StateKind.NONE
 
     def is_template(self, address: ActorAddress) -> bool:

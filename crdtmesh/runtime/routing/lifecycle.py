@@ -14,7 +14,7 @@ from typing import Final
 
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
-from crdtmesh.runtime.address import ActorAddress, address_of
+from crdtmesh.runtime.address import ActorAddress, address_of, declared_as
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import TurnAbandoned
@@ -209,18 +209,21 @@ class Lifecycle:
 
     # --- move
 
-    def redefine(self, definition: ActorDefinition, *, now_ns: int) -> None:
-        """Handles a new registration: activations with a different definition are drained and replaced."""
-        if definition.has_instances:
-            parent = (definition.address.system, definition.address.name)
-            for address, activation in list(self.activations.items()):
-                if (address.system, address.parent) == parent:
-                    self._redefine(activation, replace(definition, address=address), now_ns)
-        hosts = [self._hosts.get(host) for host, _ in self._hosts.declared(definition.address)]
-        found = [each.activations.get(definition.address) for each in hosts if each is not None]
-        for same in dict.fromkeys([self.activations.get(definition.address), *found]):
-            if same is not None:
-                self._redefine(same, definition, now_ns)
+    def redefine(self, definitions: Iterable[ActorDefinition], *, now_ns: int) -> None:
+        """Handles a new registration: activations with a different definition are drained and replaced.
+
+        That includes instances, whose parent may be any kind of actor. Complexity: O(activations + definitions).
+        """
+        latest = {definition.address: definition for definition in definitions}
+        for address, activation in list(self.activations.items()):
+            if address.parent and (parent := latest.get(declared_as(address))) is not None:
+                self._redefine(activation, replace(parent, address=address), now_ns)
+        for address, definition in latest.items():
+            hosts = [self._hosts.get(host) for host, _ in self._hosts.declared(address)]
+            found = [each.activations.get(address) for each in hosts if each is not None]
+            for same in dict.fromkeys([self.activations.get(address), *found]):
+                if same is not None:
+                    self._redefine(same, definition, now_ns)
 
     def _redefine(self, activation: Activation, definition: ActorDefinition, now_ns: int) -> None:
         if activation.definition != definition:
@@ -233,6 +236,8 @@ class Lifecycle:
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation once its turns in flight have finished. Its queued calls are then routed again."""
+        if activation.phase is Phase.COLD:  # evicted for the calls of an activation that was moved just before
+            return
         activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:
             self._turns.drained.append(activation)

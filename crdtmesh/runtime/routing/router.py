@@ -257,7 +257,6 @@ class Router:
             turn.call = (turn.call[0], address, *turn.call[2:])
         if not _is_durable_effect(turn) and self._holds_or_refuses(turn, address, now_ns):
             return
-        definition = self._hosts.definition(address)
         if turn.call[6] is not None and turn.call[6].scheduled_ms:
             self._schedule(turn, now_ns)
             return
@@ -265,19 +264,21 @@ class Router:
         if activation is None and self._kernel.awaits_rights(address) and self._unplaced.wait(turn, now_ns):
             return
         host = self._hosts.choose(address) if activation is None else activation.host
-        place = self._where(turn, definition, has_local_host=host is not None, is_active=activation is not None)
+        place = self._where(turn, has_local_host=host is not None, is_active=activation is not None)
         if place.site is Site.PEER:
             self._routes.route(turn, self._routes.peer(place.peer))
         elif place.site is Site.NOWHERE or host is None:
             if not (_may_wait(turn, place) and self._unplaced.wait(turn, now_ns)):
-                self._place_nowhere(turn, definition, place.peer, now_ns)
+                self._place_nowhere(turn, place.peer, now_ns)
         else:
             self._place_here(turn, host, activation, now_ns)
 
     def _place_here(self, turn: Turn, host: Host, activation: Activation | None, now_ns: int) -> None:
         """Queues a turn at its actor's activation, which is created on `host` if there is none."""
         definition = host.definition(turn.call[1]) if activation is None else activation.definition
-        if not self.validator.decide_kind(turn, definition):
+        # A draining activation starts no turn. Its calls are placed again, and then checked against the new definition.
+        is_draining = activation is not None and activation.phase is Phase.DRAINING
+        if not is_draining and not self.validator.decide_kind(turn, definition):
             return
         if activation is None:
             activation = self._lifecycle.activate(definition, host, now_ns=now_ns)
@@ -331,7 +332,7 @@ class Router:
         table, extra = self._kernel.view_tables.get(address), turn.call[6]
         if table is None or turn.call[2] not in table.views or (extra is not None and extra.scheduled_ms):
             return False
-        offer = self._hosts.definition(address) or self._remote_offers.offer(address)
+        offer = self._instances.described(address)
         return offer is None or turn.call[2] not in offer.actions
 
     def _refuse_activation(self, turn: Turn) -> None:
@@ -357,7 +358,7 @@ class Router:
         """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
 
-    def _where(self, turn: Turn, definition: ActorDefinition | None, *, has_local_host: bool, is_active: bool) -> Place:
+    def _where(self, turn: Turn, *, has_local_host: bool, is_active: bool) -> Place:
         """Returns where a turn should run: here, at a peer, or nowhere for now.
 
         A call from a peer is never forwarded again. If the two nodes disagree about where the actor runs, either may be
@@ -365,7 +366,7 @@ class Router:
         """
         address = turn.call[1]
         offering = self._remote_offers.nodes(address)
-        offer = definition or self._remote_offers.offer(address)
+        offer = self._instances.described(address)
         state = StateKind.NONE if offer is None else offer.state
         is_routed = turn.caller is not None and turn.caller.peer is not None
         if turn.node and not is_routed:
@@ -396,14 +397,14 @@ class Router:
         is_reachable = turn.node in self._routes.reachable and turn.node not in turn.tried
         return Place(Site.PEER if is_reachable else Site.NOWHERE, turn.node)
 
-    def _place_nowhere(self, turn: Turn, definition: ActorDefinition | None, owner: str, now_ns: int) -> None:
+    def _place_nowhere(self, turn: Turn, owner: str, now_ns: int) -> None:
         """Fails a turn that has no reachable host. A built-in read of a CRDT state is answered by this node instead."""
         address, action = turn.call[1], turn.call[2]
         type_name: str | None = None
         has_own_reads = False
-        offer = self._remote_offers.offer(address)
-        if definition is not None:
-            type_name, has_own_reads = definition.type_name, definition.answers_reads
+        offer = self._instances.described(address)
+        if isinstance(offer, ActorDefinition):
+            type_name, has_own_reads = offer.type_name, offer.answers_reads
         elif offer is not None and offer.state_type.startswith(STATE_TYPE_PREFIX):
             type_name = offer.state_type.removeprefix(STATE_TYPE_PREFIX)
             has_own_reads = not READ_ACTIONS.isdisjoint(offer.actions)

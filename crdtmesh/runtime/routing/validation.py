@@ -85,7 +85,7 @@ class Validator:
 
     def _is_not_at(self, node: str, address: ActorAddress) -> tuple[ErrorCode, Outcome, str] | None:
         """Returns why an actor cannot be called at the node that the caller chose; None if it can."""
-        offer = self._hosts.definition(address) or self._remote_offers.offer(address)
+        offer = self._instances.described(address)
         if offer is not None and offer.state is StateKind.OPAQUE:
             message = f"actor {address} has an opaque state, which lives at one place; call it without naming a node"
             return ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message
@@ -100,7 +100,7 @@ class Validator:
 
     def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
         """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
-        offer = self._hosts.definition(turn.call[1]) or self._remote_offers.offer(turn.call[1])
+        offer = self._instances.described(turn.call[1])
         assert offer is not None
         if turn.call[2] in offer.actions or turn.call[2] in reads:
             return False
