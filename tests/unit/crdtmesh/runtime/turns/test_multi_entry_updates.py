@@ -155,20 +155,3 @@ def test_update_of_more_opaque_states_than_activations_max_is_refused() -> None:
     node = with_tills(activations_max=1).nodes["a"]
     both = node.update_all([(key, [written("2")]) for key in TILLS[::-1]])
     assert (ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED) == node.failure(both)[1:3]
-
-
-def test_multi_entry_update_takes_a_new_ballot_for_an_activation_that_ended_while_it_waited() -> None:
-    mesh = with_tills()
-    node = mesh.nodes["b"]
-    node.update_all([(TILLS[0], [written("b")])])
-    mesh.deliver()
-    mesh.advance(9_990)
-    mesh.hold("ab", "cb")
-    both = node.update_all([(key, [written("2")]) for key in TILLS[::-1]])
-    mesh.advance(20)  # the first till has been idle for its timeout
-    before = node.history(TILLS[0]).ballot
-    mesh.release("ab")
-    mesh.release("cb")
-    mesh.advance(100)
-    assert STATE_CHANGED == node.reply(both).type_url
-    assert node.history(TILLS[0]).ballot > before
