@@ -277,8 +277,12 @@ class Projections:
         if found.events and not wanted:
             # Remember that these events are unwanted, but only as far as a majority has confirmed them. A later event
             # may still be replaced by a wanted one, so it must be read again.
-            self._passed[task] = life, min(found.events[-1][0], max(found.settled, after))
-            if self._passed[task][1] > after and found.events[-1][0] < found.last:
+            place = found.events[-1][0]
+            self._passed[task] = life, min(place, max(found.settled, after))
+            if found.settled < place < found.last:  # `_passed` cannot advance, so read all the events in the state
+                found = events_after(self._replica, task.source, place, most=found.last - place)
+                wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
+            elif place < found.last:
                 self._schedules.schedule_at(0, task.source)
                 self._arm()
         return found._replace(events=wanted)

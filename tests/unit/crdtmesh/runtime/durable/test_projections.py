@@ -248,6 +248,23 @@ def test_projection_with_routes_gets_the_states_of_selected_actions() -> None:
     assert [("ann", "1"), ("ann", "2"), ("bob", "1")] == shop.told
 
 
+def test_projection_with_routes_gets_an_event_after_a_burst_of_unwanted_events_that_are_not_archived():
+    node = agreeing()
+    follow = Follow("", "cart", from_start=True, routes=(("add", "echo"),))
+    shop = Shop(node, carts(records_states=True), definition(SALES, is_stateful=True, follows=(follow,)))
+    shop.put("ann1")
+    node.is_disk_held = True
+    for number in range(600):
+        node.call(ANN, "remove", b"ann%d" % number)
+    shop.put("ann2")
+    node.is_disk_held = False
+    node.sync()
+    for _ in range(3):
+        node.advance(RECHECK_NS // MS_NS)
+        shop.run()
+    assert ["1", "2"] == shop.of("ann")
+
+
 def test_offsets_of_many_sources_move_to_companion_entries() -> None:
     node = agreeing()
     shop = Shop(node, carts(), sales())
