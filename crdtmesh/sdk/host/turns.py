@@ -174,6 +174,8 @@ class Turns:
         self._unstarted = count
         self._part = itertools.islice(self._columns, TURNS_AT_ONCE)
         if batch.cancelled:
+            # The node merges a turn and its cancellation into one batch if both were queued for this host.
+            self._cancelled.update(set(batch.cancelled).intersection(turns))
             self._cancel(batch.cancelled)
 
     def run(self) -> Waiting | None:
@@ -184,6 +186,9 @@ class Turns:
                 must call `finish`, and another task must call `run` for the rest of the part.
         """
         for turn, actor, action, type_handle, payload, timeout_ms in self._part:
+            if turn in self._cancelled:
+                self._skip(turn)
+                continue
             route = self._routes.get(actor << 16 | action)
             if route is None:
                 route = self._find_route(turn, actor, action)
@@ -268,8 +273,7 @@ class Turns:
             self._running.pop(item.turn, None)
             left = None if item.deadline is None else item.deadline - self._now_s()
             if item.turn in self._cancelled or (left is not None and left <= 0):
-                self._cancelled.discard(item.turn)
-                self.answers.fail(item.turn, "the caller stopped waiting before the turn started")
+                self._skip(item.turn)
                 continue
             waiting = self._begin(item.route, item.turn, item.type_url, item.payload, item.extra, timeout_s=left)
             if waiting is not None:
@@ -279,6 +283,10 @@ class Turns:
                 return
         record.is_busy = False
         self._answered()
+
+    def _skip(self, turn: int) -> None:
+        self._cancelled.discard(turn)
+        self.answers.fail(turn, "the caller stopped waiting before the turn started")
 
     def _begin(
         self,
@@ -429,13 +437,7 @@ class Turns:
         """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""
         task = asyncio.current_task()
         self._running[turn] = task
-        if task is None:
-            return
-        if turn in self._cancelled:
-            self._cancelled.discard(turn)
-            self.jobs.discard(turn)
-            task.cancel(_LEFT)
-        elif timeout_s is not None:
+        if task is not None and timeout_s is not None:
             timer = asyncio.get_running_loop().call_later(timeout_s + _DEADLINE_GRACE_S, self._expire, turn)
             task.add_done_callback(lambda _: timer.cancel())
 
@@ -493,8 +495,10 @@ class Turns:
 
         The node sends the full state again before the next turn.
         """
-        record = self._actors.get(handle)
-        if not isinstance(record, ActorRecord):
+        found = self._actors.get(handle)
+        # The node reuses handles, so an actor may have a record from before it got this handle.
+        record = self._records.get(found) if isinstance(found, ActorRef) else found
+        if record is None:
             return
         record.forget()
         if record.ref.parent or record.is_busy:
@@ -503,6 +507,7 @@ class Turns:
             for item in record.queue:
                 if isinstance(item, Turn):
                     self._running.pop(item.turn, None)
+                    self._cancelled.discard(item.turn)
             record.queue.clear()
             self._records.pop(record.ref, None)
             self._actors[handle] = record.ref

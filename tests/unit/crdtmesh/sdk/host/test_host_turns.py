@@ -181,3 +181,23 @@ async def test_a_batch_of_several_parts_with_turns_that_wait_is_answered_whole(n
         results = [first, *[await host.answer(turn) for turn in turns[1:]]]
         expected = {"say": "x", "sell": 10, "wait": "a"}
         assert [expected[action_name] for _, action_name, _ in calls] == [result[0] for result in results]
+
+
+@pytest.mark.parametrize("before", [0, 2 * TURNS_AT_ONCE])
+async def test_turn_that_is_cancelled_in_its_own_batch_does_not_run(node: Node, before: int) -> None:
+    # The node merges a turn and its cancellation into one batch if both were queued for the host.
+    async with running(node) as host:
+        calls = [*[("echo", "say", "hi")] * before, ("list", "deadline", "milk"), ("list", "members", ...)]
+        *_, cancelled, following = await host.send(*calls, cancelled=[before + 1])
+        assert "the caller stopped waiting before the turn started" == await host.answer(cancelled)
+        assert (["bread"], []) == await host.answer(following)
+
+
+async def test_actor_is_released_under_a_handle_that_has_had_no_turn(node: Node) -> None:
+    # The node numbers its actors again after 61,000 names.
+    async with running(node) as host:
+        gates["milk"] = asyncio.Event()
+        await host.send(("list", "add_slowly", "milk"))
+        again = [pb.Binding(handle=ACTORS["list"], actor=actor_pb2.ActorId(system="shops", name="list"))]
+        fields = {"bindings": again, "released": [ACTORS["list"]], "states": [whole("list", ["eggs"])]}
+        assert (["eggs"], []) == await host.call("list", "members", **fields)
