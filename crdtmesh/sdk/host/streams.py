@@ -4,7 +4,7 @@ A step runs from one `yield` to the next. It sees the actor's current state, and
 answer is sent. Between two steps the actor serves other calls. If the reader goes away, the generator is closed at its
 `yield` or at the `await` where it is suspended.
 
-Streams of a stateless actor run concurrently, and one turn includes up to `ANSWERS_MAX` steps if they need no waiting.
+Streams of a stateless actor run concurrently, and one turn includes several steps if they need no waiting.
 Steps of a stateful actor share its queue with all its other turns, so a step that waits for a minute blocks the actor
 for a minute.
 
@@ -15,34 +15,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
+import copy
 import functools
-import time
-from collections.abc import AsyncGenerator, Callable, Generator
-from typing import Any, Final, cast
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, Final
 
 from crdtmesh.common.call_metadata import STREAM_METADATA
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.responses import put
-from crdtmesh.sdk.actors.status_error import StatusError
-from crdtmesh.sdk.host.actor_records import ActorRecord, Route, Waiting, resume
+from crdtmesh.sdk.host.actor_records import ActorRecord, Route
+from crdtmesh.sdk.host.handler_task import HandlerTask
 from crdtmesh.sdk.host.requests import WANTED, Requests, outputs_of
-from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 STREAMS_MAX: Final = 1_024
 """Limit on a host's open streams. Above it, the least recently used is closed, because its reader may have died."""
 
-ANSWERS_MAX: Final = 32
-"""Limit on the responses of a stream that share one turn.
+_CLOSE_TIMEOUT_S: Final = 5.0
 
-Sharing pays off: a turn costs the node and the host about 200 µs, and each extra response only about 10 µs.
-"""
-ANSWERS_SIZE_BYTES_MAX: Final = 64 * 1024
-# Time limit for batching further responses of a stream into one turn. Batching delays the first response and the host's
-# other actors.
-ANSWERS_S_MAX: Final = 0.001
+_END: Final = object()
 
 Step = Callable[..., Any]
 
@@ -52,25 +44,19 @@ class _Stream:
 
     Attributes:
         route: the action, and the actor record in whose queue the steps wait.
-        generator: the handler's generator.
+        handler: yields the handler's answers; None before the first step.
         context: the context object that the handler holds.
-        is_running: whether a step is running.
-        begun: a step that `_add_more` started and that is suspended. The next turn resumes it.
-        failure: the error of a step that `_add_more` ran. The next turn reports it.
-        held: an answer that was too large to share a turn. The next turn sends it.
+        is_running: whether a turn is running.
         requests: the requests of the call, if the handler reads a stream of them.
     """
 
-    __slots__ = ("begun", "context", "failure", "generator", "held", "is_running", "requests", "route")
+    __slots__ = ("context", "handler", "is_running", "requests", "route")
 
     def __init__(self, route: Route) -> None:
         self.route = route
-        self.generator: AsyncGenerator[Any, None] | None = None
+        self.handler: HandlerTask | AsyncGenerator[Any, None] | None = None
         self.context: Context[Any] | None = None
         self.is_running = False
-        self.begun: Waiting | None = None
-        self.failure: BaseException | None = None
-        self.held: Any = None
         self.requests = Requests() if route.action.reads_requests else None
 
 
@@ -132,49 +118,49 @@ class Streams:
         return functools.partial(self._next, name, stream), arguments
 
     async def close(self) -> None:
-        """Closes all streams."""
+        """Closes all streams, and waits up to 5 s for their cleanup, which must not keep the host from reconnecting."""
         streams, self._open = self._open, {}
         for stream in streams.values():
-            await self._end(stream)
+            self._close_soon(stream)
+        if self._closing:
+            await asyncio.wait(self._closing, timeout=_CLOSE_TIMEOUT_S)
 
     async def _next(self, name: str, stream: _Stream, user: object, context: Context[Any], *arguments: Any) -> Any:
         """Runs a streaming handler up to its next response.
 
         Returns the `StreamItem` for the caller, or the bare value if it is piped to another actor.
         """
-        if stream.generator is None or stream.context is None:
-            made = stream.route.action.call(user, context, *arguments)
-            stream.generator = _generator(made) if stream.requests is None else outputs_of(made, stream.requests)
-            stream.context = context
+        action = stream.route.action
+        if stream.handler is None or stream.context is None:
+            stream.context = copy.copy(context)
+            stream.handler = _start(stream, action.call(user, stream.context, *arguments), stream.context)
         own = stream.context
-        own.state, own.tags, own.metadata, own.asks = context.state, context.tags, context.metadata, None
+        own.state, own.tags, own.metadata = context.state, context.tags, context.metadata
         own.calls, own.journal = context.calls, context.journal
         stream.is_running = True
         item = pb.StreamItem(reads_requests=stream.requests is not None)
         try:
-            result = await _fill(item, stream, stream.generator, own)
+            result = await _fill(item, stream.handler, own, is_stream=action.is_stream)
         except BaseException:
             self._open.pop(name, None)
             self._close_soon(stream)
             raise
         finally:
             stream.is_running = False
-            # The handler still holds the context of its first step, so copy the results to this turn's context.
+            # The handler holds one context for all its steps, so move the results to this turn's context.
             context.state, context.tags, context.asks = own.state, own.tags, own.asks
-            context.response = own.response
+            context.response, own.asks = own.response, None
         if item.is_end:
             self._open.pop(name, None)
-            await stream.generator.aclose()
+            await stream.handler.aclose()
         if own.response is not None and own.response.is_contract_call:
             own.response.write(item, is_last=item.is_end or item.HasField("status"))
         return result
 
     async def _end(self, stream: _Stream | None, *_: Any) -> None:
-        if stream is not None and stream.generator is not None and not stream.is_running:
-            if stream.begun is not None:
-                await _cancel(stream.begun)
+        if stream is not None and stream.handler is not None and not stream.is_running:
             with contextlib.suppress(Exception):  # errors in the handler's cleanup have no receiver
-                await stream.generator.aclose()
+                await stream.handler.aclose()
 
     def _make_room(self) -> None:
         if len(self._open) <= STREAMS_MAX:
@@ -212,7 +198,15 @@ def _take(requests: Requests, command: str, arguments: tuple[Any, ...]) -> tuple
     return (requests,) if command == "open" else ()
 
 
-async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> Any:
+def _start(stream: _Stream, made: Any, own: Context[Any]) -> HandlerTask | AsyncGenerator[Any, None]:
+    if stream.requests is not None:
+        return outputs_of(made, stream.requests)
+    return HandlerTask(made, own, may_batch=stream.route.record.spec.state is None)
+
+
+async def _fill(
+    item: pb.StreamItem, handler: HandlerTask | AsyncGenerator[Any, None], own: Context[Any], *, is_stream: bool
+) -> Any:
     """Runs the handler up to its next response, puts that into `item`, and returns `item`.
 
     If the handler does not stream its result and pipes it to another actor, the bare result is returned instead.
@@ -220,88 +214,17 @@ async def _fill(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[
     Raises:
         BindingError: the handler tried to pipe or forward a stream.
     """
-    try:
-        value = await _first(stream, generator)
-    except StopAsyncIteration:
+    if isinstance(handler, HandlerTask):
+        await handler.fill(item)
+    elif (value := await anext(handler, _END)) is _END:
         item.is_end = True
+    elif value is WANTED:
+        item.wants_request = True
     else:
-        if value is WANTED:
-            item.wants_request = True
-        else:
-            put(item, value, own.response)
-            item.is_end = not stream.route.action.is_stream
-            if item.is_end and own.asks is not None and own.asks.workflow.HasField("pipe"):
-                return value
-            if stream.requests is None and stream.route.record.spec.state is None and item.HasField("value"):
-                _add_more(item, stream, generator, own)
+        put(item, value, own.response)
+        item.is_end = not is_stream
+        if item.is_end and own.asks is not None and own.asks.workflow.HasField("pipe"):
+            return value
     if own.asks is not None and own.asks.is_delegated:
         raise BindingError(f"{own.action}: a stream can't pipe or forward; call the other actor directly")
     return item
-
-
-async def _first(stream: _Stream, generator: AsyncGenerator[Any, None]) -> Any:
-    """Returns the first response that a streaming handler yields in this turn, waiting for it if necessary."""
-    if stream.failure is not None:
-        raise stream.failure
-    if stream.held is not None:
-        held, stream.held = stream.held, None
-        return held
-    if stream.begun is None:
-        return await anext(generator)
-    begun, stream.begun = stream.begun, None
-    return await resume(begun)
-
-
-def _add_more(item: pb.StreamItem, stream: _Stream, generator: AsyncGenerator[Any, None], own: Context[Any]) -> None:
-    """Batches further responses into `item` until the handler suspends, requests an effect, or reaches a limit."""
-    size, ends_s = len(item.value.value), time.perf_counter() + ANSWERS_S_MAX
-    while len(item.more) < ANSWERS_MAX - 1 and size < ANSWERS_SIZE_BYTES_MAX and own.asks is None:
-        if time.perf_counter() > ends_s:
-            return
-        step = anext(generator)
-        try:
-            waits_for = step.send(None)
-        except StopIteration as done:
-            if isinstance(done.value, StatusError):
-                stream.failure = done.value
-                return
-            try:
-                type_url, payload = payloads.encode(done.value)
-            except payloads.PayloadError as error:
-                stream.failure = error
-                return
-            if len(payload) > ANSWERS_SIZE_BYTES_MAX:
-                stream.held = done.value
-                return
-            item.more.add(type_url=type_url, value=payload)
-            size += len(payload)
-        except StopAsyncIteration:
-            item.is_end = True
-            return
-        except Exception as error:
-            # Keep the error for the next turn, and drop the effects that the failed step had requested.
-            stream.failure, own.asks = error, None
-            return
-        else:
-            stream.begun = Waiting(stream.route.record, 0, own, step, waits_for, contextvars.copy_context())
-            return
-
-
-async def _cancel(begun: Waiting) -> None:
-    """Cancels a streaming handler that is suspended at an `await`.
-
-    Its generator may await something while it cleans up.
-    """
-    with contextlib.suppress(Exception, asyncio.CancelledError):
-        waits_for = begun.variables.run(begun.coroutine.throw, asyncio.CancelledError())
-        await resume(begun._replace(waits_for=waits_for))
-
-
-def _generator(made: Any) -> AsyncGenerator[Any, None]:
-    return _from_plain(made) if isinstance(made, Generator) else cast("AsyncGenerator[Any, None]", made)
-
-
-async def _from_plain(made: Generator[Any, None, None]) -> AsyncGenerator[Any, None]:
-    with contextlib.closing(made):
-        for value in made:
-            yield value

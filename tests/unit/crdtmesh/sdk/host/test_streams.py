@@ -12,7 +12,8 @@ from crdtmesh.sdk import Context, PNCounter, System, action, timer
 from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.host.actor_records import ActorRecord, Route
-from crdtmesh.sdk.host.streams import ANSWERS_MAX, STREAMS_MAX, Streams
+from crdtmesh.sdk.host.handler_task import ANSWERS_MAX
+from crdtmesh.sdk.host.streams import STREAMS_MAX, Streams
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
@@ -141,7 +142,7 @@ async def test_longest_idle_stream_is_evicted() -> None:
 
 
 async def test_stateless_turn_returns_all_responses_that_are_ready(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("crdtmesh.sdk.host.streams.ANSWERS_S_MAX", 60.0)
+    monkeypatch.setattr("crdtmesh.sdk.host.handler_task.ANSWERS_S_MAX", 60.0)
     streams = Streams()
     radio.may_go_on.clear()
 
@@ -158,7 +159,7 @@ async def test_stateless_turn_returns_all_responses_that_are_ready(monkeypatch: 
 
 
 async def test_failure_follows_earlier_responses_and_has_no_effect(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("crdtmesh.sdk.host.streams.ANSWERS_S_MAX", 60.0)
+    monkeypatch.setattr("crdtmesh.sdk.host.handler_task.ANSWERS_S_MAX", 60.0)
     streams = Streams()
     item, context = await turn(streams, route("radio", "say", radio), "open:a", "a,fail")
 
