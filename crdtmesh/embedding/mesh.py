@@ -13,7 +13,6 @@ processes on this machine that use its name, and exits ten seconds after the las
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import logging
 import os
 from types import TracebackType
@@ -24,7 +23,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.config.sources import load, settings_file, settings_of
 from crdtmesh.embedding.attachment import Attachment
 from crdtmesh.sdk.actors.system import System
-from crdtmesh.sdk.client.background import background_loop
+from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.host.host import Host
 from crdtmesh.sdk.sync import Client as BlockingClient
@@ -101,7 +100,7 @@ class Embedded:
     def __enter__(self) -> BlockingClient:
         self._attachment.open()
         try:
-            self._on_background(self._serve())
+            run_in_background(self._serve())
         except BaseException:
             self._attachment.close()
             raise
@@ -111,7 +110,7 @@ class Embedded:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._on_background(self._stop_serving())
+        run_in_background(self._stop_serving())
         if self._blocking is not None:
             self._blocking.close()
         self._attachment.close()
@@ -123,11 +122,6 @@ class Embedded:
     def close(self) -> None:
         """Closes the client that `open` returned, and stops using the node."""
         self.__exit__(None, None, None)
-
-    @staticmethod
-    def _on_background(call: Any) -> None:
-        future: concurrent.futures.Future[None] = asyncio.run_coroutine_threadsafe(call, background_loop())
-        future.result()
 
     # --- actors in this process
 

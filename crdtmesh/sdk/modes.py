@@ -7,8 +7,13 @@ checkers tell the two apart by the object's mode, `Awaited` or `Blocking`.
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar, overload
+
+from crdtmesh.sdk.client.background import open_iterators
+from crdtmesh.sdk.errors import NotConnected
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar as DefaultTypeVar
@@ -118,14 +123,24 @@ class stream(Generic[P, R]):  # noqa: N801 - as above
 
 def _iterated(items: AsyncGenerator[R, None], run: Runner) -> Generator[R, None, None]:
     """Iterates synchronously over an asynchronous generator, and closes it when this generator is closed."""
+    # After Ctrl-C, the cancelled read may still be cleaning up, and a running generator cannot be closed.
+    in_use = asyncio.Lock()
 
     async def following() -> tuple[R, ...]:
-        async for item in items:
-            return (item,)
+        async with in_use:
+            open_iterators.add(items)
+            async for item in items:
+                return (item,)
         return ()
+
+    async def close() -> None:
+        async with in_use:
+            await items.aclose()
 
     try:
         while found := run(following()):
             yield found[0]
     finally:
-        run(items.aclose())
+        # If the client is no longer usable, asyncio closes the generator when it is collected.
+        with contextlib.suppress(NotConnected):
+            run(close())

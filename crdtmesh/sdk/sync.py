@@ -12,8 +12,7 @@ coroutine's event loop.
 
 from __future__ import annotations
 
-import asyncio
-import concurrent.futures
+import contextlib
 import threading
 from collections.abc import Callable, Coroutine
 from types import TracebackType
@@ -22,7 +21,7 @@ from typing import Any, Self, TypeVar, overload
 from crdtmesh.sdk import state as state_clients
 from crdtmesh.sdk.actors import proxy as proxies
 from crdtmesh.sdk.actors.typed_proxy import DeclaredProxy, declared_ref
-from crdtmesh.sdk.client.background import background_loop
+from crdtmesh.sdk.client.background import run_in_background
 from crdtmesh.sdk.client.methods import ClientMethods
 from crdtmesh.sdk.errors import NotConnected
 from crdtmesh.sdk.modes import Blocking, Runner
@@ -71,7 +70,8 @@ class Client(ClientMethods[Blocking]):
         with self._lock:
             is_open, self._is_open, self._is_closed = self._is_open, False, True
         if is_open and not is_forked_after_connect():
-            self._wait(self._stream.close())
+            with contextlib.suppress(NotConnected):  # the program is exiting, which has closed the connection
+                run_in_background(self._stream.close())
 
     def _open(self) -> None:
         check_process()
@@ -79,7 +79,7 @@ class Client(ClientMethods[Blocking]):
             if self._is_closed:
                 raise NotConnected("the client was closed; make another one", outcome="not_applied")
             if not self._is_open:
-                self._wait(self._start())
+                run_in_background(self._start())
                 self._is_open = True
 
     async def _start(self) -> None:
@@ -97,18 +97,10 @@ class Client(ClientMethods[Blocking]):
             except NotConnected:
                 call.close()
                 raise
-        return self._wait(call)
+        return run_in_background(call)
 
     def _state_and_runner(self) -> tuple[state_clients.StateClient, Runner]:
         return state_clients.StateClient(self.unary), self.run
-
-    def _wait(self, call: Coroutine[Any, Any, T]) -> T:
-        future: concurrent.futures.Future[T] = asyncio.run_coroutine_threadsafe(call, background_loop())
-        try:
-            return future.result()
-        except BaseException:
-            future.cancel()  # after Ctrl-C, cancel the call at the node too
-            raise
 
     @overload
     def actor(

@@ -11,42 +11,99 @@ import atexit
 import contextlib
 import os
 import threading
-from typing import Final
+import weakref
+from collections.abc import AsyncGenerator, Coroutine
+from typing import Any, Final, TypeVar
 
-# How long the program waits at exit for connections to close. That normally takes milliseconds.
+from crdtmesh.sdk.transport.connect_failures import ClientUnusable
+
+T = TypeVar("T")
+
+# How long the program waits at exit for each of calls, iterators and connections. They normally take milliseconds.
 _END_TIMEOUT_S: Final = 1.0
 
+
+class _Background:
+    """An event loop in a daemon thread, so that a script can exit without closing its client."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._calls: set[asyncio.Task[Any]] = set()
+        self._has_ended = False
+        self._thread = threading.Thread(target=self._loop.run_forever, name="crdtmesh-client", daemon=True)
+        self._thread.start()
+
+    def run(self, call: Coroutine[Any, Any, T]) -> T:
+        # In both cases the wait would never end. The garbage collector can run a finalizer in the loop's thread.
+        if self._has_ended or threading.get_ident() == self._thread.ident:
+            call.close()
+            when = "while the program exits" if self._has_ended else "from its own background thread"
+            raise ClientUnusable(f"the blocking client cannot be used {when}", outcome="not_applied")
+        future = asyncio.run_coroutine_threadsafe(self._tracked(call), self._loop)
+        try:
+            return future.result()
+        except BaseException:
+            future.cancel()  # after Ctrl-C, cancel the call at the node too
+            raise
+
+    def end(self) -> None:
+        """Lets calls and open iterators finish briefly, cancels the remaining tasks, and stops the loop."""
+        self._has_ended = True
+        with contextlib.suppress(TimeoutError):
+            asyncio.run_coroutine_threadsafe(self._finish(), self._loop).result(4 * _END_TIMEOUT_S)
+        self._loop.call_soon_threadsafe(self._loop.stop)
+
+    async def _tracked(self, call: Coroutine[Any, Any, T]) -> T:
+        task = asyncio.current_task()
+        assert task is not None
+        self._calls.add(task)
+        try:
+            return await call
+        finally:
+            self._calls.discard(task)
+
+    async def _finish(self) -> None:
+        await _wait(self._calls)  # an interrupted call may still be releasing a lock
+        await _wait({asyncio.create_task(self._close_iterators())})
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks:
+            task.cancel()
+        await _wait(tasks)
+
+    async def _close_iterators(self) -> None:
+        """Closes the open iterators, so that a subscription sends its last acknowledgements."""
+        await asyncio.gather(*(items.aclose() for items in list(open_iterators)), return_exceptions=True)
+
+
+async def _wait(tasks: set[asyncio.Task[Any]]) -> None:
+    if tasks:
+        await asyncio.wait(tasks, timeout=_END_TIMEOUT_S)
+
+
+open_iterators: Final[weakref.WeakSet[AsyncGenerator[Any, None]]] = weakref.WeakSet()
+"""The asynchronous generators behind the iterators of blocking clients."""
+
 _lock: Final = threading.Lock()
-_loops: Final[dict[int, asyncio.AbstractEventLoop]] = {}
+_backgrounds: Final[dict[int, _Background]] = {}
 """The background loop, by process id. A forked child inherits this dict but not the thread, so it needs its own."""
 
 
-def background_loop() -> asyncio.AbstractEventLoop:
-    """Returns this process's loop, and starts it on first use."""
-    with _lock:
-        loop = _loops.get(os.getpid())
-        if loop is None:
-            loop = _loops[os.getpid()] = asyncio.new_event_loop()
-            # A daemon thread, so that a script can exit without closing its client.
-            threading.Thread(target=loop.run_forever, name="crdtmesh-client", daemon=True).start()
-            atexit.register(_end, loop)
-        return loop
+def run_in_background(call: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine on this process's background loop, and waits for it. Starts the loop on first use.
+
+    Raises:
+        ClientUnusable: the loop has ended with the program, or this is the loop's own thread.
+    """
+    process = os.getpid()
+    background = _backgrounds.get(process)
+    if background is None:
+        with _lock:
+            background = _backgrounds[process] = _backgrounds.get(process) or _Background()
+    return background.run(call)
 
 
-def _end(loop: asyncio.AbstractEventLoop) -> None:
-    """At exit, waits briefly for the remaining tasks, cancels those that are late, and stops the loop."""
-    if _loops.get(os.getpid()) is loop:
-        with contextlib.suppress(TimeoutError):
-            asyncio.run_coroutine_threadsafe(_finish(), loop).result(3 * _END_TIMEOUT_S)
-        loop.call_soon_threadsafe(loop.stop)
-
-
-async def _finish() -> None:
-    tasks = asyncio.all_tasks() - {asyncio.current_task()}
-    if not tasks:
-        return
-    _, late = await asyncio.wait(tasks, timeout=_END_TIMEOUT_S)
-    for task in late:
-        task.cancel()
-    if late:
-        await asyncio.wait(late, timeout=_END_TIMEOUT_S)
+# Registered at import, because exit handlers run in reverse order and those of the program may still use a client.
+@atexit.register
+def _end() -> None:
+    if (background := _backgrounds.get(os.getpid())) is not None:
+        background.end()

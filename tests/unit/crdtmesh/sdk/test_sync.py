@@ -96,3 +96,93 @@ for tried in (client, Client(sys.argv[1], timeout=60)):
     assert (0, b"") == (process.returncode, errors)
     assert 2 == output.count(b"this process was forked")
     assert ["mary"] == [request.actors[0].name for request in node.unary]
+
+
+ENDINGS = """
+import asyncio, atexit, gc, os, signal, sys, threading
+
+atexit.register(lambda: last())  # runs after the exit handler of the SDK
+last = lambda: None
+
+from crdtmesh.sdk.modes import stream
+from crdtmesh.sdk.sync import Client
+
+class Feeds(Client):
+    @stream
+    async def feed(self):
+        try:
+            yield 1
+            os.kill(os.getpid(), signal.SIGINT)
+            await asyncio.sleep(60)
+        finally:
+            await asyncio.sleep(0.05)  # as a named subscription sends its last acknowledgements
+            os.write(1, b"closed\\n")
+            is_closed.set()
+
+is_closed = threading.Event()
+
+def open_at_exit():
+    global items
+    items = Feeds(sys.argv[1]).feed()
+    next(items)
+
+def closed_after_its_client():
+    with Feeds(sys.argv[1]) as client:
+        items = client.feed()
+        next(items)
+    items.close()
+    is_closed.wait()
+
+def interrupted():
+    try:
+        for _ in Feeds(sys.argv[1]).feed():
+            pass
+    except KeyboardInterrupt:
+        os.write(1, b"interrupted\\n")
+
+def collected_in_the_background():
+    async def collect():
+        gc.collect()
+    client = Feeds(sys.argv[1])
+    cycle = [client.feed()]
+    next(cycle[0])
+    cycle.append(cycle)
+    del cycle
+    client.run(collect())
+    is_closed.wait()
+
+def used_by_exit_handlers():
+    global last
+    client = Client(sys.argv[1])
+    atexit.register(lambda: print(client.delete("s", "a")))
+    last = client.close
+    client.delete("s", "a")
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+gc.disable()
+globals()[sys.argv[2]]()
+"""
+
+
+@pytest.mark.parametrize(
+    ("case", "expected"),
+    [
+        ("open_at_exit", b"closed\n"),
+        ("closed_after_its_client", b"closed\n"),
+        ("interrupted", b"closed\ninterrupted\n"),
+        ("collected_in_the_background", b"closed\n"),
+        ("used_by_exit_handlers", b"[True]\n"),
+    ],
+)
+async def test_program_ends_cleanly(node: Node, case: str, expected: bytes) -> None:
+    pipe = asyncio.subprocess.PIPE
+    command = (sys.executable, "-c", ENDINGS, node.address, case)
+    process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe)
+    try:
+        async with asyncio.timeout(15):
+            output, errors = await process.communicate()
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+    assert (0, expected, b"") == (process.returncode, output, errors)
