@@ -52,6 +52,7 @@ type calls struct {
 	sent      map[uint64]*call
 	cancelled []uint64
 	lastID    uint64
+	isClosed  bool
 	// refusedAt is the id of the first call that the node rejected because it is shutting down, or 0. The node accepts
 	// no call with a higher id.
 	refusedAt uint64
@@ -77,6 +78,10 @@ func (c *calls) do(ctx context.Context, wanted call) answer {
 	wanted.answer = asked.answer
 	*asked = wanted
 	c.mutex.Lock()
+	if c.isClosed {
+		c.mutex.Unlock()
+		return answer{err: errClosed}
+	}
 	c.queue = append(c.queue, asked)
 	c.expect(asked.deadline)
 	isAlone := len(c.queue) == 1 && len(c.sent) == 0
@@ -239,5 +244,5 @@ func (c *calls) close() {
 	for _, asked := range c.queue {
 		asked.answer <- answer{err: notApplied("not_connected", "the client was closed before the call was sent")}
 	}
-	c.queue = nil
+	c.queue, c.isClosed = nil, true
 }

@@ -17,6 +17,7 @@ type cell struct {
 	definition *definition // nil for an actor that this host lacks
 	state      State
 	broken     error // why the state can't be used
+	isActive   bool  // whether it is in turns.active
 
 	// The tasks that the worker has taken, and the index of the next. taken and queue are swapped to avoid allocations.
 	taken []task

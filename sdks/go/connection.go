@@ -90,6 +90,12 @@ func isDialError(err error) bool {
 	return errors.As(err, &network) && network.Op == "dial"
 }
 
+// isUntrusted reports whether the node's certificate was rejected, so that nothing was sent.
+func isUntrusted(err error) bool {
+	var rejected *tls.CertificateVerificationError
+	return errors.As(err, &rejected)
+}
+
 // client prepares calls of a method such as "crdtmesh.v1.State/Get".
 func client[Q, A any](c *connection, method string) *connect.Client[Q, A] {
 	return connect.NewClient[Q, A](c.http.Load(), c.url+"/"+method, connect.WithGRPC())

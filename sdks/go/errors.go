@@ -128,6 +128,9 @@ func statusError(ctx context.Context, err error) error {
 	case connect.CodeUnauthenticated, connect.CodePermissionDenied:
 		return notApplied("forbidden", "%s", status.Message())
 	}
+	if isUntrusted(err) {
+		return &Error{Code: "not_connected", Outcome: NotApplied, Message: status.Message(), cause: status.Unwrap()}
+	}
 	if isDialError(err) {
 		return notApplied("not_connected", "%s", status.Message())
 	}

@@ -192,10 +192,11 @@ func patiently[Q, A any](ctx context.Context, mesh *Mesh, method string, request
 		cancel()
 		var known *Error
 		if mayHaveArrived && errors.As(err, &known) {
-			known.Outcome = Unknown
+			changed := *known // the error may be shared, as errClosed is
+			changed.Outcome, err = Unknown, &changed
 		}
 		mayHaveArrived = MayHaveHappened(err)
-		if err == nil || ctx.Err() != nil || !isTransient(err) || time.Now().After(until) {
+		if err == nil || ctx.Err() != nil || mesh.isClosed() || !isTransient(err) || time.Now().After(until) {
 			return found, err
 		}
 		if submission, ok := any(request).(*wire.InvocationRequest); ok && mayHaveArrived {

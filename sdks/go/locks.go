@@ -109,7 +109,7 @@ func (l *lock) take(ctx context.Context) (token uint64, until time.Time, err err
 			if code := CodeOf(err); code == "forbidden" || code == "invalid_operation" || code == "invalid_request" {
 				return 0, until, err
 			}
-			if ctx.Err() != nil || l.isLate(cameAt) {
+			if ctx.Err() != nil || l.entry.mesh.isClosed() || l.isLate(cameAt) {
 				if !maybeSince.IsZero() {
 					l.release(ctx)
 				}
@@ -138,7 +138,7 @@ func (l *lock) isLate(cameAt time.Time) bool { return l.hasWait && time.Since(ca
 
 // look polls until the lock appears free or the waiting time is over. Waiters are not served in order.
 func (l *lock) look(ctx context.Context, cameAt time.Time) {
-	for ctx.Err() == nil && !l.isLate(cameAt) {
+	for ctx.Err() == nil && !l.entry.mesh.isClosed() && !l.isLate(cameAt) {
 		waited := time.Since(cameAt)
 		ceiling := min(lockLookMax, max(lockLookMin, waited/8))
 		next := ceiling/2 + rand.N(ceiling/2)

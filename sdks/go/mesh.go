@@ -102,6 +102,8 @@ func (m *Mesh) Close() {
 	}
 }
 
+func (m *Mesh) isClosed() bool { return m.life.Err() != nil }
+
 // withDeadline adds the default timeout to a context that has no deadline.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, has := ctx.Deadline(); has {
@@ -130,6 +132,9 @@ func (m *Mesh) node(ctx context.Context) (*connection, error) {
 		case <-ctx.Done():
 			m.mutex.Lock()
 			defer m.mutex.Unlock()
+			if m.reason == nil { // the client has connected in this moment
+				return nil, contextError(ctx.Err(), false)
+			}
 			return nil, &Error{Code: "not_connected", Outcome: NotApplied, Message: "no node: " + messageOf(m.reason), cause: ctx.Err()}
 		}
 	}
@@ -166,8 +171,9 @@ func (m *Mesh) keepConnected() {
 		m.setNode(nil, err)
 		m.calls.streamLost(err)
 		code := CodeOf(err)
-		// Only rejections in the first round are final. Later ones may be due to a rolling upgrade.
-		if (code == "old_node" || code == "forbidden") && refusals == attempt {
+		// Only rejections in the first round are final. Later ones may be due to a rolling upgrade, or to a
+		// rotation of certificates.
+		if (code == "old_node" || code == "forbidden" || isUntrusted(err)) && refusals == attempt {
 			refusals++
 		}
 		if refusals == len(m.nodes) {

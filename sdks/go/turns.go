@@ -33,6 +33,9 @@ type turns struct {
 	cells   map[uint32]*cell
 	actions map[uint32]string
 	types   map[uint32]string
+	// active has the actors that were used and not released since. The node reuses handles, and an actor must keep its
+	// state and its queue when it gets a new handle.
+	active map[actorName]*cell
 
 	mutex sync.Mutex
 	taken map[uint64]*turnContext // turns that may be cancelled
@@ -44,6 +47,7 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 		host: host, stream: stream, life: ctx, room: make(chan struct{}, turnsMax), busy: make(chan *cell),
 		answers: answers{hasWork: make(chan struct{}, 1)}, shutdown: newLatch(), jobs: map[uint64]bool{},
 		cells: map[uint32]*cell{}, actions: map[uint32]string{}, types: map[uint32]string{}, taken: map[uint64]*turnContext{},
+		active: map[actorName]*cell{},
 	}
 }
 
@@ -175,7 +179,11 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	for _, binding := range batch.GetBindings() {
 		switch target := binding.GetTarget().(type) {
 		case *wire.Binding_Actor:
-			t.cells[binding.Handle] = newCell(t, target.Actor)
+			bound := t.active[nameOf(target.Actor)]
+			if bound == nil {
+				bound = newCell(t, target.Actor)
+			}
+			t.cells[binding.Handle] = bound
 		case *wire.Binding_Action:
 			t.actions[binding.Handle] = target.Action
 		case *wire.Binding_TypeUrl:
@@ -184,11 +192,12 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	}
 	for _, number := range batch.GetReleased() {
 		if former := t.cells[number]; former != nil {
+			delete(t.active, nameOf(former.id))
 			t.cells[number] = newCell(t, former.id) // a busy cell finishes its abandoned turn separately
 		}
 	}
 	for _, update := range batch.GetStates() {
-		cell := t.cells[update.GetActor()]
+		cell := t.activate(update.GetActor())
 		if cell == nil || cell.definition == nil {
 			return fmt.Errorf("received a state for actor handle %d, which this host does not have", update.GetActor())
 		}
@@ -220,8 +229,21 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	return nil
 }
 
+// activate returns the actor with this handle, or nil if the handle is not bound.
+func (t *turns) activate(handle uint32) *cell {
+	found := t.cells[handle]
+	if found != nil && !found.isActive {
+		found.isActive, t.active[nameOf(found.id)] = true, found
+	}
+	return found
+}
+
+func nameOf(id *wire.ActorId) actorName {
+	return actorName{system: id.GetSystem(), name: id.GetName(), parent: id.GetParent()}
+}
+
 func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error {
-	cell, action := t.cells[at(batch.Actor, i)], t.actions[at(batch.Action, i)]
+	cell, action := t.activate(at(batch.Actor, i)), t.actions[at(batch.Action, i)]
 	if cell == nil || action == "" {
 		return errors.New("the node violated the stream protocol: a turn has an unbound handle")
 	}

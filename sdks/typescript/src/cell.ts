@@ -23,10 +23,13 @@ export interface Task {
   context: Turn
   /** Set if the turn is a job. */
   progress?: Progress | undefined
+  isCancelled?: boolean
   onEnd(): void
 }
 
 export class Cell {
+  /** Whether `Turns` lists it among the active actors. */
+  isActive = false
   readonly #state: AnyState | undefined
   #queue: (Task | StateUpdate)[] = []
   #isBusy = false
@@ -89,6 +92,7 @@ export class Cell {
       return undefined
     }
     try {
+      if (task.isCancelled) throw new Error('the caller stopped waiting before the turn started')
       if (this.#fault) throw this.#fault
       if (this.#state instanceof Opaque) this.#state.begin()
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)

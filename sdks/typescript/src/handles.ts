@@ -13,6 +13,11 @@ export function fullName({ system, name }: { system: string; name: string }): st
   return `${system}/${name}`
 }
 
+/** Identifies an actor as the key of a map. */
+export function actorKey({ system, name, parent }: ActorName): string {
+  return `${system}\n${name}\n${parent}`
+}
+
 const HANDLES_MAX = 65_535
 
 export class Handles {
@@ -25,7 +30,7 @@ export class Handles {
   }
 
   actor(actor: ActorName): number {
-    const key = `${actor.system}\n${actor.name}\n${actor.parent}`
+    const key = actorKey(actor)
     return this.#numbers.get(key) ?? this.#bind(key, { case: 'actor', value: actor })
   }
 

@@ -147,6 +147,10 @@ export async function patiently<T>(
     try {
       return await ask(await mesh.node(left, signal), left, mayHaveArrived)
     } catch (reason) {
+      if (mesh.refusal && reason === mesh.refusal) {
+        // Other calls throw the same object, so its outcome must not change.
+        throw mayHaveArrived ? new MeshError(mesh.refusal.code, 'unknown', mesh.refusal.message) : reason
+      }
       if (mayHaveArrived && reason instanceof MeshError) Object.assign(reason, { outcome: 'unknown' })
       mayHaveArrived = mayHaveHappened(reason)
       const isTransient = reason instanceof MeshError && TRANSIENT.has(reason.code)

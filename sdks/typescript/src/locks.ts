@@ -152,7 +152,7 @@ class Holder {
 
   /** Polls until the lock appears free or the waiting time is over. Waiters are not served in order. */
   async #look(cameAt: number, lateAt: number, signal: AbortSignal | undefined): Promise<void> {
-    while (!signal?.aborted && performance.now() < lateAt) {
+    while (!signal?.aborted && !this.entry.mesh.refusal && performance.now() < lateAt) {
       const ceiling = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, (performance.now() - cameAt) / 8))
       await pause(Math.min((ceiling * (1 + Math.random())) / 2, lateAt - performance.now()), signal)
       const found = await this.entry.get({ type: 'LWWRegister' }).catch(() => 'unknown')

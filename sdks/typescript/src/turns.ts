@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events'
 import { type Hosted, Stateless } from './actors.js'
 import { Answers } from './answers.js'
 import { Cell, type Task } from './cell.js'
-import type { ActorName } from './handles.js'
+import { type ActorName, actorKey } from './handles.js'
 import { JOB_METADATA } from './jobs.js'
 import { Progress } from './progress.js'
 import type { Stream } from './stream.js'
@@ -16,7 +16,7 @@ const RETURN_MS = 1_000
 export class Turns {
   readonly answers: Answers
   readonly #actors: Map<string, Hosted>
-  readonly #open = new Map<bigint, Turn>()
+  readonly #open = new Map<bigint, Task>()
   /** The turns of jobs that are running and not cancelled. */
   readonly #jobs = new Set<bigint>()
   readonly #shutdown = new AbortController()
@@ -26,6 +26,11 @@ export class Turns {
   readonly #cells = new Map<number, Cell>()
   readonly #actions = new Map<number, string>()
   readonly #types = new Map([[0, '']])
+  /**
+   * The actors that were used and not released since. The node reuses handles, and an actor must keep its state and its
+   * queue when it gets a new handle.
+   */
+  readonly #active = new Map<string, Cell>()
 
   constructor(actors: readonly Hosted[], stream: Stream<typeof HostBatchSchema>) {
     this.#actors = new Map(actors.map((actor) => [actor.name, actor]))
@@ -64,7 +69,7 @@ export class Turns {
   close(): void {
     this.#stage = 'leaving'
     clearTimeout(this.#timer)
-    for (const turn of this.#open.values()) turn.abort()
+    for (const task of this.#open.values()) cancel(task)
   }
 
   /** Processes a batch: bindings, releases, states, turns and cancellations. */
@@ -77,7 +82,9 @@ export class Turns {
       else if (target.case === 'typeUrl') this.#types.set(handle, target.value)
     }
     for (const handle of batch.released) {
-      this.#bind(handle, this.#cell(handle).actor) // a busy cell finishes its abandoned turn separately
+      const { actor } = this.#cell(handle)
+      this.#active.delete(actorKey(actor))
+      this.#bind(handle, actor) // a busy cell finishes its abandoned turn separately
     }
     for (const update of batch.states) this.#cell(update.actor).add(update)
     const extras = new Map(batch.extras.map((extra) => [extra.turn, extra]))
@@ -91,8 +98,7 @@ export class Turns {
       if (isJob) this.#jobs.add(turn)
       const progress = isJob ? new Progress((...step) => this.answers.step(turn, ...step)) : undefined
       const context = new Turn(cell.actor, extra, progress?.report, this.#shutdown.signal)
-      this.#open.set(turn, context)
-      cell.add({
+      const task: Task = {
         turn,
         action: this.#actions.get(batch.action[index] ?? 0) ?? '',
         typeUrl: this.#types.get(batch.typeUrl[index] ?? 0) ?? '',
@@ -103,22 +109,34 @@ export class Turns {
           this.#open.delete(turn)
           if (isJob) this.#jobEnded(turn)
         },
-      } satisfies Task)
+      }
+      this.#open.set(turn, task)
+      cell.add(task)
     }
     for (const turn of batch.cancelled) {
-      this.#open.get(turn)?.abort()
+      cancel(this.#open.get(turn))
       this.#jobEnded(turn)
     }
     if (batch.left) this.answers.end()
   }
 
   #bind(handle: number, actor: ActorName): void {
-    this.#cells.set(handle, new Cell(actor, this.#actors.get(actor.parent || actor.name), this.answers))
+    const active = this.#active.get(actorKey(actor))
+    this.#cells.set(handle, active ?? new Cell(actor, this.#actors.get(actor.parent || actor.name), this.answers))
   }
 
   #cell(handle: number): Cell {
     const cell = this.#cells.get(handle)
     if (!cell) throw new RangeError(`the node violated the stream protocol: handle ${handle} is not bound`)
+    if (!cell.isActive) this.#active.set(actorKey(cell.actor), cell)
+    cell.isActive = true
     return cell
   }
+}
+
+/** Aborts a running turn, or keeps a queued turn from starting. */
+function cancel(task: Task | undefined): void {
+  if (!task) return
+  task.isCancelled = true
+  task.context.abort()
 }

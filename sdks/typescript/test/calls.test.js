@@ -39,3 +39,9 @@ test('a signal hears nothing more of calls that are over, however they ended', a
   await begun[1]
   assert.equal(getEventListeners(signal, 'abort').length, 0)
 })
+
+test('a job request of a closed client fails before its timeout', { timeout: 5_000 }, async () => {
+  const mesh = connect({ addresses: 'unix:/nonexistent/crdtmesh.sock', timeout: 20 })
+  mesh.close()
+  await assert.rejects(mesh.job('j').cancel(), { code: 'not_connected', outcome: 'not_applied' })
+})
