@@ -229,19 +229,17 @@ class HostStream:
                     batch.bindings.extend(self._binder.take_new())
                     released = []
                     yield batch
-            states = [
-                _state_update(update, self._binder.actors.of(update.actor))
-                for update in columns.states
-                if update.copy is None
-            ]
+            unnumbered = [(update.actor, _state_update(update)) for update in columns.states if update.copy is None]
             extras, cancelled = dict(columns.extras), columns.cancelled
-            if len(states) > 1:
+            if len(unnumbered) > 1:
                 # The last group of states is sent with the turns.
-                *before, last = cuts_by_size([state.ByteSize() for state in states])
+                *before, last = cuts_by_size([state.ByteSize() for _, state in unnumbered])
                 for cut in before:
-                    yield actors_pb2.TurnBatch(bindings=self._binder.take_new(), released=released, states=states[cut])
+                    states = self._numbered(unnumbered[cut])
+                    yield actors_pb2.TurnBatch(bindings=self._binder.take_new(), released=released, states=states)
                     released = []
-                states = states[last]
+                unnumbered = unnumbered[last]
+            states = self._numbered(unnumbered) if unnumbered else []
             sizes = list(map(len, columns.payloads))
             if extras:
                 sizes = [
@@ -272,6 +270,12 @@ class HostStream:
                 states, released = [], []
         if is_last:
             yield actors_pb2.TurnBatch(left=True)
+
+    def _numbered(self, states: list[tuple[ActorAddress, actors_pb2.StateUpdate]]) -> list[actors_pb2.StateUpdate]:
+        """Sets the handles of the states of one batch. A handle may belong to another actor in the next batch."""
+        for actor, state in states:
+            state.actor = self._binder.actors.of(actor)
+        return [state for _, state in states]
 
 
 def _trace(columns: TurnColumns, spans: tracing.Spans) -> None:
@@ -362,9 +366,9 @@ def _operations(mutations: bytes) -> tuple[Operation, ...] | InvalidOperation:
         return InvalidOperation(str(error))
 
 
-def _state_update(update: StateUpdate, actor: int) -> actors_pb2.StateUpdate:
+def _state_update(update: StateUpdate) -> actors_pb2.StateUpdate:
     if update.opaque is not None:
-        message = actors_pb2.StateUpdate(actor=actor)
+        message = actors_pb2.StateUpdate()
         type_url, data, tags = update.opaque
         message.opaque.tags.update(tags)
         if type_url:
@@ -373,9 +377,8 @@ def _state_update(update: StateUpdate, actor: int) -> actors_pb2.StateUpdate:
             message.opaque.SetInParent()
         return message
     if update.is_whole:
-        return actors_pb2.StateUpdate(actor=actor, value=values.value_from_plain(update.type_name, update.value))
+        return actors_pb2.StateUpdate(value=values.value_from_plain(update.type_name, update.value))
     return actors_pb2.StateUpdate(
-        actor=actor,
         set=actors_pb2.SetChange(
             added=[values.data_from_plain(element) for element in update.added],
             removed=[values.data_from_plain(element) for element in update.removed],

@@ -8,8 +8,8 @@ from typing import Any
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.edge.grpc_api.host_stream import HostStream, _done
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.messages import CallExtra, TurnColumns
-from crdtmesh.wire.columns import BATCH_SIZE_BYTES_MAX
+from crdtmesh.runtime.messages import CallExtra, StateUpdate, TurnColumns
+from crdtmesh.wire.columns import BATCH_ITEMS_MAX, BATCH_SIZE_BYTES_MAX, HANDLES_MAX
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.tags import EFFECTS_MAX
@@ -49,3 +49,22 @@ async def test_repeated_notice_is_sent_to_a_host_once() -> None:
     assert ["till is declared otherwise", "note is declared otherwise"] == [
         notice for batch in stream._batches([TurnColumns()]) for notice in batch.notices
     ]
+
+
+def test_states_reach_their_actors_if_the_numbering_restarts_between_two_batches() -> None:
+    anything: Any = SimpleNamespace(write=None)
+    stream = HostStream(anything, anything)
+    known = [ActorAddress("shop", str(number)) for number in range(HANDLES_MAX - BATCH_ITEMS_MAX)]
+    stream._binder.actors.of_all(known)
+    names = {handle: name for handle, (_, name, _) in stream._binder.actors.take_new()}
+    columns, new = TurnColumns(), ActorAddress("shop", "new")
+    for actor in (new, known[0]):
+        columns.states.append(StateUpdate(actor, "LWWRegister", True, "x" * BATCH_SIZE_BYTES_MAX))
+    columns.turns, columns.actors, columns.actions = [1], [new], ["pay"]
+    columns.type_urls, columns.payloads, columns.timeouts_ms = [""], [b""], [0]
+
+    receivers = []
+    for batch in stream._batches([columns]):
+        names |= {each.handle: each.actor.name for each in batch.bindings if each.HasField("actor")}
+        receivers += [names[state.actor] for state in batch.states] + [names[actor] for actor in batch.actor]
+    assert ["new", "0", "new"] == receivers
