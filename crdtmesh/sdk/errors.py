@@ -162,9 +162,6 @@ class InvalidOperation(CallError, crdt_errors.InvalidOperation):  # type: ignore
 
     code = "invalid_operation"
 
-    def __init__(self, message: str, *, outcome: Outcome = "not_applied") -> None:
-        super().__init__(message, outcome=outcome)
-
 
 class InvalidValue(InvalidOperation, crdt_errors.InvalidValue):  # type: ignore[misc]
     """The SDK rejected a value that the mesh can't store, such as NaN or a set."""
@@ -305,9 +302,15 @@ def _written(reason: str, values: Mapping[str, Any]) -> str:
     return text
 
 
+def invalid_operation(message: str) -> InvalidOperation:
+    """Returns the error for an operation that the SDK rejects itself, before anything is changed."""
+    return InvalidOperation(message, outcome="not_applied")
+
+
 def as_sdk_error(error: crdt_errors.InvalidOperation) -> InvalidOperation:
     """Converts an error of the data types, so that the classes of both packages catch it."""
-    return (InvalidValue if isinstance(error, crdt_errors.InvalidValue) else InvalidOperation)(str(error))
+    kind = InvalidValue if isinstance(error, crdt_errors.InvalidValue) else InvalidOperation
+    return kind(str(error), outcome="not_applied")
 
 
 def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> CallError:

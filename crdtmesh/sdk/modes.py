@@ -9,11 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import weakref
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar, overload
-
-from crdtmesh.sdk.client.background import open_iterators
-from crdtmesh.sdk.errors import NotConnected
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar as DefaultTypeVar
@@ -31,6 +29,9 @@ ANY_CLASS: Final[Any] = Any
 
 It is `Any` under another name, because type checkers do not accept `Any` itself as a `type[T]`.
 """
+
+open_iterators: Final[weakref.WeakSet[AsyncGenerator[Any, None]]] = weakref.WeakSet()
+"""The asynchronous generators behind the iterators of blocking clients. They are closed when the program exits."""
 
 P = ParamSpec("P")
 Mode = TypeVar("Mode")
@@ -142,5 +143,5 @@ def _iterated(items: AsyncGenerator[R, None], run: Runner) -> Generator[R, None,
             yield found[0]
     finally:
         # If the client is no longer usable, asyncio closes the generator when it is collected.
-        with contextlib.suppress(NotConnected):
+        with contextlib.suppress(ConnectionError):
             run(close())

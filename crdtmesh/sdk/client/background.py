@@ -11,10 +11,10 @@ import atexit
 import contextlib
 import os
 import threading
-import weakref
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
+from crdtmesh.sdk.modes import open_iterators
 from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 
 T = TypeVar("T")
@@ -79,9 +79,6 @@ async def _wait(tasks: set[asyncio.Task[Any]]) -> None:
     if tasks:
         await asyncio.wait(tasks, timeout=_END_TIMEOUT_S)
 
-
-open_iterators: Final[weakref.WeakSet[AsyncGenerator[Any, None]]] = weakref.WeakSet()
-"""The asynchronous generators behind the iterators of blocking clients."""
 
 _lock: Final = threading.Lock()
 _backgrounds: Final[dict[int, _Background]] = {}

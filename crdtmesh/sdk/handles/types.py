@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.handles.base import Handle
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.modes import method
@@ -124,7 +124,7 @@ class RegisterHandle(Clearable[Mode, T | None]):
     async def _swap(self, value: Any, **options: Any) -> Swapped[T]:
         system, key, kind = self._names
         if kind != "LWWRegister":
-            raise InvalidOperation(f"compare_and_set and swap need an LWWRegister, not a {kind}")
+            raise invalid_operation(f"compare_and_set and swap need an LWWRegister, not a {kind}")
         options |= self._shared
         if options["ttl"] is None:
             options["ttl"] = self._ttl

@@ -8,7 +8,7 @@ from typing import ClassVar, cast
 from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
 from crdtmesh.crdts.counters.counter_bounded import SUM_MAX
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InsufficientRights, InvalidOperation
+from crdtmesh.sdk.errors import InsufficientRights, invalid_operation
 from crdtmesh.sdk.live.base import FixedDict
 from crdtmesh.sdk.live.snapshot import Snapshot
 
@@ -61,7 +61,7 @@ class GCounter(Count):
             InvalidOperation: the amount is not an int, is negative or exceeds 63 bits; nothing was changed.
         """
         if type(amount) is not int or not 0 <= amount <= INTEGER_MAX:
-            raise InvalidOperation(f"increment: expected an int of 0 or more below 2**63, got {shorten(amount)}")
+            raise invalid_operation(f"increment: expected an int of 0 or more below 2**63, got {shorten(amount)}")
         if amount:
             self._record("increment", amount)
             self._value += amount
@@ -96,13 +96,13 @@ class PNCounter(Count):
 
     def _move(self, name: str, amount: int, sign: int) -> None:
         if type(amount) is not int:
-            raise InvalidOperation(f"{name}: expected an int, got {shorten(amount)}; floats don't add up")
+            raise invalid_operation(f"{name}: expected an int, got {shorten(amount)}; floats don't add up")
         if amount < 0:
             opposite = "decrement" if sign > 0 else "increment"
-            raise InvalidOperation(f"{name}: expected 0 or more, got {amount}; call {opposite}")
+            raise invalid_operation(f"{name}: expected 0 or more, got {amount}; call {opposite}")
         value = self._value + sign * amount
         if amount > INTEGER_MAX or not INTEGER_MIN <= value <= INTEGER_MAX:
-            raise InvalidOperation(f"{name}: {shorten(amount)} takes the count beyond 64 bits")
+            raise invalid_operation(f"{name}: {shorten(amount)} takes the count beyond 64 bits")
         if amount:
             self._record(name, amount)
             self._value = value
@@ -211,9 +211,9 @@ def _too_much(name: str, count: int, amount: int) -> InsufficientRights:
 
 def _check(name: str, amount: int, opposite: str) -> None:
     if type(amount) is not int:
-        raise InvalidOperation(f"{name}: expected an int, got {shorten(amount)}")
+        raise invalid_operation(f"{name}: expected an int, got {shorten(amount)}")
     if not 0 <= amount <= SUM_MAX:
-        raise InvalidOperation(f"{name}: expected 0 or more and below 2**47, got {amount}; call {opposite}")
+        raise invalid_operation(f"{name}: expected 0 or more and below 2**47, got {amount}; call {opposite}")
 
 
 class Vote(Snapshot[tuple[int, int]]):
@@ -253,7 +253,7 @@ class Vote(Snapshot[tuple[int, int]]):
             InvalidOperation: the ballot is not a bool; nothing was changed.
         """
         if type(ballot) is not bool:
-            raise InvalidOperation(f"vote: expected True or False, got {shorten(ballot)}; withdraw takes a vote back")
+            raise invalid_operation(f"vote: expected True or False, got {shorten(ballot)}; withdraw takes a vote back")
         self._record("vote", ballot)
 
     def withdraw(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import Readable, plain
 
 V = TypeVar("V")
@@ -59,4 +59,4 @@ def require_text(key: object) -> None:
         InvalidOperation: the key is not a string.
     """
     if not isinstance(key, str):
-        raise InvalidOperation(f"expected text as a key, got {shorten(key)}")
+        raise invalid_operation(f"expected text as a key, got {shorten(key)}")

@@ -7,7 +7,7 @@ from typing import ClassVar, TypeAlias, TypeVar, cast
 
 from crdtmesh.crdts.core.values import INTEGER_MAX, PlainValue
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import FixedDict, identify, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, Keyed, require_text
@@ -133,7 +133,7 @@ class PNCounterMap(_Map[int], Keyed[int]):
     def _move(self, name: str, key: str, amount: int, sign: int) -> None:
         require_text(key)
         if type(amount) is not int or not 0 <= amount <= INTEGER_MAX:
-            raise InvalidOperation(f"{name}: expected an int of 0 or more below 2**63, got {shorten(amount)}")
+            raise invalid_operation(f"{name}: expected an int of 0 or more below 2**63, got {shorten(amount)}")
         if amount:
             self._record(name, key, amount)
             self._editable()[key] = self[key] + sign * amount
@@ -194,7 +194,7 @@ class ORMultiMap(_Map[dict[bytes, PlainValue]], Keyed[tuple[PlainValue, ...]]):
         """
         require_text(key)
         if isinstance(values, str | bytes):
-            raise InvalidOperation(f"put: expected a list of values, got {shorten(values)}; for one call add_binding")
+            raise invalid_operation(f"put: expected a list of values, got {shorten(values)}; for one call add_binding")
         wanted = dict(map(identify, values))
         if wanted.keys() != self._value.get(key, {}).keys():
             self._record("put", key, tuple(wanted.values()))

@@ -8,7 +8,7 @@ from typing import ClassVar, TypeVar, cast
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import FixedDict, LiveState, normal
 from crdtmesh.sdk.live.keyed import require_text
 from crdtmesh.sdk.live.registry import LIVE_TYPES, live_type
@@ -53,7 +53,7 @@ class MixedMap(LiveState):
         If there is none, an empty value is returned, which becomes part of the map when it is changed.
         """
         if not isinstance(entry, tuple) or len(entry) != 2:
-            raise InvalidOperation(f"expected a key and a type, such as [{shorten(entry)}, PNCounter]")
+            raise invalid_operation(f"expected a key and a type, such as [{shorten(entry)}, PNCounter]")
         key, kind = entry
         require_text(key)
         child = self._children.get((key, kind.type_name))

@@ -8,7 +8,7 @@ from typing import ClassVar, Generic, cast
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.any_class import T
 from crdtmesh.sdk.live.base import identify, normal
 from crdtmesh.sdk.live.sets import Elements
@@ -155,7 +155,7 @@ class Extreme(Snapshot[int | float | None]):
         """
         written = normal(number)
         if isinstance(written, bool) or not isinstance(written, int | float):
-            raise InvalidOperation(f"set: expected an int or a float, got {shorten(number)}; convert it first")
+            raise invalid_operation(f"set: expected an int or a float, got {shorten(number)}; convert it first")
         if self._value is not None:
             old, new = ((each, values.encode(each)) for each in (self._value, written))
             if new <= old if self.is_greatest else new >= old:

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import normal
 from crdtmesh.sdk.live.snapshot import Snapshot
 
@@ -72,7 +72,7 @@ class Text(Snapshot[str]):
     @staticmethod
     def _within(number: int, greatest: int) -> int:
         if type(number) is not int or not 0 <= number <= greatest:
-            raise InvalidOperation(f"expected a number of characters in 0 .. {greatest}, got {shorten(number)}")
+            raise invalid_operation(f"expected a number of characters in 0 .. {greatest}, got {shorten(number)}")
         return number
 
     def _parse(self, value: PlainValue) -> str:
@@ -90,5 +90,5 @@ class Text(Snapshot[str]):
 def _written(text: str) -> str:
     written = normal(text)
     if not isinstance(written, str):
-        raise InvalidOperation(f"expected text, got {shorten(text)}")
+        raise invalid_operation(f"expected text, got {shorten(text)}")
     return written

@@ -9,7 +9,7 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import CodecError, shorten
 from crdtmesh.crdts.yjs.yjs_merging import EMPTY, clocks, gathered, merged
 from crdtmesh.crdts.yjs.yjs_updates import pack, parse
-from crdtmesh.sdk.errors import InvalidOperation
+from crdtmesh.sdk.errors import invalid_operation
 from crdtmesh.sdk.live.base import LiveState
 
 if TYPE_CHECKING:
@@ -166,7 +166,7 @@ def _library() -> type[Doc[Any]]:
     try:
         from pycrdt import Doc
     except ImportError as error:
-        raise InvalidOperation(
+        raise invalid_operation(
             "documents are edited by the library pycrdt, which is not installed; pip install 'crdtmesh[text]'"
         ) from error
     return Doc
@@ -174,12 +174,12 @@ def _library() -> type[Doc[Any]]:
 
 def _checked(update: bytes) -> bytes:
     if not isinstance(update, bytes | bytearray | memoryview):
-        raise InvalidOperation(f"expected the bytes of an update of Yjs, got {shorten(update)}")
+        raise invalid_operation(f"expected the bytes of an update of Yjs, got {shorten(update)}")
     data = bytes(update)
     try:
         parse(data)
     except CodecError as error:
-        raise InvalidOperation(str(error)) from error
+        raise invalid_operation(str(error)) from error
     return data
 
 
