@@ -246,9 +246,10 @@ class StateAccess:
         if (delivery := delivery_in(turn.operation_id)) is not None:
             return self._screen_delivery(activation, turn, delivery, now_ns=now_ns, wall_ms=wall_ms)
         if key is None:
-            if turn.is_clients_own:
-                self.refuse_id(turn)
-            return turn.is_clients_own  # calls from actors or nodes run without deduplication
+            if not turn.is_clients_own:
+                return False  # calls from actors or nodes run without deduplication
+            self.refuse_id(turn)
+            return True
         now_ms = self._replica.ids_now_ms(wall_ms)
         if activation.claim.has_ballot and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
             self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)

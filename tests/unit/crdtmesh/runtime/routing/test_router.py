@@ -3,7 +3,7 @@
 import pytest
 
 from crdtmesh.common.call_metadata import CALLER_METADATA
-from crdtmesh.common.levels import NODE_METADATA
+from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
 from crdtmesh.engine.caller_names import CallerNames
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind, StateKind
@@ -434,3 +434,15 @@ def test_call_of_a_task_actor_starts_when_the_call_that_blocked_it_ends_in_the_m
     else:
         node.advance(100)
     assert ["add"] == [turn.action for turn in host.take()]
+
+
+def test_call_with_an_operation_id_does_not_run_after_an_active_stateless_actor_refused_it():
+    node = Node()
+    host = node.connect()
+    node.call(ECHO, "echo")
+    host.run_all()
+    refused = node.call(ECHO, "echo", extra=CallExtra({OPERATION_METADATA: "once"}, None))
+    assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == node.failure(refused)[1:3]
+    assert [] == host.take()
+    read = node.call(ECHO, "get")
+    assert node.reply(read)
