@@ -31,13 +31,13 @@ from crdtmesh.errors import ConfigError
 from crdtmesh.observability import logs, tracing
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.errors import DefinitionError, Forbidden, NotConnected, RegistrationRefused
+from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.blocking import BlockingWatch
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.child_processes import STOP_SIGNALS, ChildProcesses
 from crdtmesh.sdk.host.host_session import LEAVE_TIMEOUT_S, Contradicted, HostSession
 from crdtmesh.sdk.host.job_turns import JobHandlers
 from crdtmesh.sdk.host.reports import Reports
-from crdtmesh.sdk.host.turns import StreamError
 from crdtmesh.sdk.transport.connection import Backoff, open_channel, target_of
 
 log = logging.getLogger("crdtmesh.sdk.host")

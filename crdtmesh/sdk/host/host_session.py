@@ -21,9 +21,10 @@ from crdtmesh.sdk.actors.json_schema import action_schemas
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActorSpec, System
 from crdtmesh.sdk.errors import RegistrationRefused
+from crdtmesh.sdk.host.actor_table import StreamError
 from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.job_turns import JobHandlers
-from crdtmesh.sdk.host.turns import StreamError, Turns
+from crdtmesh.sdk.host.turns import Turns
 from crdtmesh.sdk.live.base import LiveState
 from crdtmesh.sdk.transport.shortcut import ShortCall, open_stream
 from crdtmesh.version import __version__

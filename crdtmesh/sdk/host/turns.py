@@ -1,7 +1,7 @@
 """Runs the turns of one host stream.
 
-This module decides the order of turns (sequential per actor, concurrent across actors), which state a turn sees, and
-whether its changes are committed or rolled back. The stream itself is in `host_session`.
+This module decides the order of turns (sequential per actor, concurrent across actors) and the task in which each runs.
+`actor_table` has the actors and their states, `turn_results` commits or rolls back, and `host_session` has the stream.
 
 A turn needs no task of its own unless its handler suspends. Turns run inside the task that reads the stream, the
 *leader*, which calls the handler and steps a coroutine once. Nearly all turns finish in that step. A coroutine that
@@ -11,8 +11,6 @@ of the context variables. A large batch is processed in parts, so that the first
 computed.
 
 While a turn is suspended, further turns and state updates of its actor are queued in arrival order.
-
-The module is long because order, state and leader change in the same steps.
 """
 
 from __future__ import annotations
@@ -29,30 +27,23 @@ from functools import partial
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA, JOB_METADATA, WAITING_METADATA
-from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.observability import logs, tracing
-from crdtmesh.sdk.actors.binding import BindingError
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.progress import Progress
-from crdtmesh.sdk.actors.responses import Response, answered, refused
-from crdtmesh.sdk.actors.status_error import StatusError
-from crdtmesh.sdk.actors.system import ActionSpec, System
-from crdtmesh.sdk.errors import Refused
+from crdtmesh.sdk.actors.responses import Response
+from crdtmesh.sdk.actors.system import System
 from crdtmesh.sdk.host.actor_records import ActorRecord, OpaqueChange, Route, StateChange, Turn, Waiting, resume
-from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
+from crdtmesh.sdk.host.actor_table import ActorTable, StreamError
+from crdtmesh.sdk.host.answers import Answers
 from crdtmesh.sdk.host.calls import HostCalls, TurnCalls
-from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers, traceback_of
+from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
 from crdtmesh.sdk.host.streams import Streams
-from crdtmesh.sdk.live.base import LiveState
+from crdtmesh.sdk.host.turn_results import CALLER_LEFT, TurnResults
 from crdtmesh.sdk.names import nearest
 from crdtmesh.sdk.transport.refs import ActorRef
-from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
 log = logging.getLogger("crdtmesh.sdk.host")
-
-_LEFT: Final = "the caller stopped waiting"
-_LOG_PERIOD_S: Final = 1.0  # rate limit, because callers can make handlers raise at any rate
 
 _CLOSE_TIMEOUT_S: Final = 5.0
 
@@ -68,10 +59,6 @@ Smaller parts would cost more, because sending a message takes as long as two or
 # When a caller's deadline passes, the node cancels the turn and reports the outcome as unknown. The host's timer is
 # only a fallback. It fires later, because otherwise it could end the turn first, which would be reported as a failure.
 _DEADLINE_GRACE_S: Final = 0.25
-
-
-class StreamError(Exception):
-    """The node violated the stream protocol. The session ends, and a new one starts."""
 
 
 class Turns:
@@ -104,17 +91,10 @@ class Turns:
         self._threaded: set[int] = set()
         self.answers = Answers()
         self._now_s = asyncio.get_running_loop().time
-        self._system = system
-        self._users = users
+        self._results = TurnResults(self.answers)
+        self._table = ActorTable(system, users)
         self._calls = calls
         self._answered = answered
-        self._records: dict[ActorRef, ActorRecord] = {}
-        self._routes: dict[int, Route] = {}
-        # The actors, by the number (handle) that the node gave them on this stream. The value is a bare `ActorRef` if
-        # the actor has no record yet, or was passivated.
-        self._actors: dict[int, ActorRecord | ActorRef] = {}
-        self._actions: dict[int, str] = {}
-        self._type_urls: dict[int, str] = {0: ""}
         self._columns: Iterator[tuple[int, int, int, int, bytes, int]] = iter(())
         self._part = self._columns
         self._unstarted = 0
@@ -123,7 +103,6 @@ class Turns:
         self._running: dict[int, asyncio.Task[None] | None] = {}
         self._streams = Streams()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._logged_at = -_LOG_PERIOD_S
 
     @property
     def open_count(self) -> int:
@@ -154,11 +133,13 @@ class Turns:
         if batch.shutting_down:
             self.shutdown.set()
         if batch.bindings:
-            self._bind(batch.bindings)
+            self._table.bind(batch.bindings)
         for handle in batch.released:
-            self._release(handle)
+            for turn in self._table.release(handle):
+                self._running.pop(turn, None)
+                self._cancelled.discard(turn)
         for update in batch.states:
-            self._take_state(update)
+            self._table.take_state(update)
         turns = list(batch.turn)
         count = len(turns)
         self._extras = {extra.turn: extra for extra in batch.extras} if batch.extras else {}
@@ -189,12 +170,12 @@ class Turns:
             if turn in self._cancelled:
                 self._skip(turn)
                 continue
-            route = self._routes.get(actor << 16 | action)
+            route = self._table.routes.get(actor << 16 | action)
             if route is None:
                 route = self._find_route(turn, actor, action)
                 if route is None:
                     continue
-            type_url = self._type_urls.get(type_handle)
+            type_url = self._table.type_urls.get(type_handle)
             if type_url is None:
                 raise StreamError(f"type URL handle {type_handle} is not bound")
             extra = self._extras.get(turn) if self._extras else None
@@ -227,9 +208,9 @@ class Turns:
             # `GeneratorExit` means that the whole event loop is ending.
             raise
         except BaseException as error:
-            self._fail(record, turn, error, waiting.context)
+            self._results.fail(record, turn, error, waiting.context)
         else:
-            self._answer(record, turn, waiting.context, result)
+            self._results.answer(record, turn, waiting.context, result)
         finally:
             self._running.pop(turn, None)
             if waiting.context.steps is not None:
@@ -251,7 +232,7 @@ class Turns:
 
     async def close(self) -> None:
         """Drops the queued turns, cancels the running tasks and waits up to 5 s for them. No answers are sent."""
-        for record in self._records.values():
+        for record in self._table.records.values():
             record.queue.clear()
         own = asyncio.current_task()
         tasks = {task for task in (*self._tasks, *self._running.values()) if task is not None and task is not own}
@@ -344,13 +325,13 @@ class Turns:
                     if context.steps is not None:
                         self._job_waits(route, turn)
                     return Waiting(record, turn, context, result, waits_for, variables)
-            self._answer(record, turn, context, result)
+            self._results.answer(record, turn, context, result)
         except KeyboardInterrupt:
             raise
         except BaseException as error:
             # A handler's exception must end only its turn. That includes `sys.exit` from an argument parser and a panic
             # in an extension module.
-            self._fail(record, turn, error, context, route.action)
+            self._results.fail(record, turn, error, context, route.action)
         return None
 
     def _as_job(self, route: Route, call: Callable[..., Any]) -> Callable[..., Any]:
@@ -379,59 +360,8 @@ class Turns:
         else:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
         # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
-        waits = turn if self._records.get(record.ref) is record else 0
+        waits = turn if self._table.records.get(record.ref) is record else 0
         return TurnCalls(self._calls, context, deadline, waits, waiting)
-
-    def _answer(self, record: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
-        if context.steps is not None and (step := context.steps.end()):
-            self.answers.report_progress(turn, *step)
-        try:
-            _check_unassigned(record, context)
-            if context.response is not None or isinstance(result, StatusError):
-                is_delegated = context.asks is not None and context.asks.is_delegated
-                result = answered(context.response, result, is_delegated=is_delegated)
-            effects = _effects(record, turn, context)
-            type_url, payload, mutations = _encode(record.state, result, effects)
-            self.answers.add(turn, type_url, payload, mutations, effects)
-        except Exception as error:
-            self._fail(record, turn, error, context)
-        else:
-            if mutations and record.state is not None:
-                record.state.commit()
-            if effects is not None and record.opaque is not None:
-                record.opaque.commit()
-
-    def _fail(
-        self,
-        record: ActorRecord,
-        turn: int,
-        error: BaseException,
-        context: Context[Any] | None = None,
-        action: ActionSpec | None = None,
-    ) -> None:
-        if context is not None and context.steps is not None and (step := context.steps.end()):
-            self.answers.report_progress(turn, *step)
-        if record.state is not None:
-            record.state.roll_back()
-        if record.opaque is not None:
-            record.opaque.roll_back()
-        item = None if context is None else refused(context.response, error)
-        refusal = _refusal(error)
-        if item is None:
-            is_job = context is not None and context.steps is not None
-            if action is None and context is not None:  # invalid arguments fail before the context exists
-                action = record.spec.actions.get(context.action)
-            traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(action, error)
-            self.answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
-        else:
-            self.answers.add(turn, *payloads.encode(item), b"")
-        now = self._now_s()
-        is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((_LEFT,), (STREAM_CLOSED,))
-        is_expected = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
-        if not is_expected and now - self._logged_at >= _LOG_PERIOD_S:
-            # The caller gets the message; the traceback is logged here.
-            self._logged_at = now
-            logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=record.spec.name)
 
     def _arm(self, turn: int, timeout_s: float | None) -> None:
         """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""
@@ -456,66 +386,11 @@ class Turns:
                 self._cancelled.add(turn)
             else:
                 self.jobs.discard(turn)
-                task.cancel(_LEFT)
+                task.cancel(CALLER_LEFT)
         self._answered()
 
-    def _bind(self, bindings: Sequence[pb.Binding]) -> None:
-        for binding in bindings:
-            target = binding.WhichOneof("target")
-            if target == "actor":
-                actor = binding.actor
-                self._actors[binding.handle] = ActorRef(actor.system, actor.name, actor.parent)
-            elif target == "action":
-                self._actions[binding.handle] = binding.action
-            elif target == "type_url":
-                self._type_urls[binding.handle] = binding.type_url
-        self._routes.clear()
-
-    def _record(self, handle: int) -> ActorRecord | ActorRef | None:
-        """Returns the record of the actor that the node refers to by this number, and creates it if necessary.
-
-        Returns the `ActorRef` instead if this host does not declare the actor, and None if the handle is unknown.
-        """
-        ref = self._actors.get(handle)
-        if not isinstance(ref, ActorRef):
-            return ref
-        record = self._records.get(ref)
-        if record is None:
-            spec = self._system.actors.get(ref.parent or ref.name)
-            if spec is None:
-                return ref
-            # A named actor's object is created once and reused after reconnects. An instance gets its object at its
-            # first turn, and loses it with its record.
-            record = self._records[ref] = ActorRecord(spec, ref, None if ref.parent else self._users[spec.name])
-        self._actors[handle] = record
-        return record
-
-    def _release(self, handle: int) -> None:
-        """Passivates an actor: drops the copy of its state, and for a template's instance also its object.
-
-        The node sends the full state again before the next turn.
-        """
-        found = self._actors.get(handle)
-        # The node reuses handles, so an actor may have a record from before it got this handle.
-        record = self._records.get(found) if isinstance(found, ActorRef) else found
-        if record is None:
-            return
-        record.forget()
-        if record.ref.parent or record.is_busy:
-            # If the actor is busy, the node has abandoned its running and queued turns. Drop the record, so that new
-            # turns do not wait for the stuck turn.
-            for item in record.queue:
-                if isinstance(item, Turn):
-                    self._running.pop(item.turn, None)
-                    self._cancelled.discard(item.turn)
-            record.queue.clear()
-            self._records.pop(record.ref, None)
-            self._actors[handle] = record.ref
-            for action in self._actions:
-                self._routes.pop(handle << 16 | action, None)
-
     def _find_route(self, turn: int, actor: int, action: int) -> Route | None:
-        record, name = self._record(actor), self._actions.get(action)
+        record, name = self._table.record(actor), self._table.actions.get(action)
         if record is None or name is None:
             raise StreamError(f"actor handle {actor} or action handle {action} is not bound")
         if isinstance(record, ActorRef):
@@ -527,44 +402,15 @@ class Turns:
             except KeyboardInterrupt:
                 raise
             except BaseException as error:
-                self._fail(record, turn, error)
+                self._results.fail(record, turn, error)
                 return None
         spec = record.spec.actions.get(name) or record.spec.folding.get(name)
         if spec is None:
             hint = nearest(name, record.spec.actions)
             self.answers.fail(turn, f"{record.spec.name} has no action {name!r:.64}; {hint}", unknown_action=True)
             return None
-        route = self._routes[actor << 16 | action] = Route(record, spec)
+        route = self._table.routes[actor << 16 | action] = Route(record, spec)
         return route
-
-    def _take_state(self, update: pb.StateUpdate) -> None:
-        record = self._record(update.actor)
-        if isinstance(record, ActorRecord) and record.opaque is not None and update.WhichOneof("update") == "opaque":
-            self._apply(record, OpaqueChange(update.opaque))
-            return
-        if not isinstance(record, ActorRecord) or record.state is None:
-            raise StreamError(f"a state came for actor handle {update.actor}, which has no state of that kind here")
-        try:
-            if update.WhichOneof("update") == "value":
-                type_name, value = values.plain_from_value(update.value)
-                if type_name != record.state.type_name:
-                    raise StreamError(
-                        f"expected a {record.state.type_name} for {record.spec.name}, got a {type_name!r:.64}"
-                    )
-                change = StateChange(True, value, (), ())
-            else:
-                added = [values.plain_from_data(data) for data in update.set.added]
-                removed = [values.plain_from_data(data) for data in update.set.removed]
-                change = StateChange(False, None, added, removed)
-            self._apply(record, change)
-        except (ValueError, CrdtError) as error:
-            raise StreamError(f"state of {record.spec.name}: {error}") from None
-
-    def _apply(self, record: ActorRecord, change: StateChange | OpaqueChange) -> None:
-        if record.is_busy:
-            record.queue.append(change)
-        else:
-            record.apply(change)
 
 
 def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
@@ -580,82 +426,6 @@ def _fill(context: Context[Any], extra: pb.TurnExtra) -> str:
     if extra.caller.name:
         context.caller = ActorRef(extra.caller.system, extra.caller.name, extra.caller.parent)
     return metadata.pop(WAITING_METADATA, "")
-
-
-def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:
-    """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
-
-    Raises:
-        TypeError: `ctx.state` was assigned.
-    """
-    if record.opaque is not None or context.state is record.state:
-        return
-    if record.state is None:
-        raise TypeError(f"ctx.state was assigned, and {record.spec.name} has no state; declare it with state=")
-    raise TypeError(f"ctx.state was assigned; a state of type {record.state.type_name} is changed by its methods")
-
-
-def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
-    """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these.
-
-    Also prepares the opaque state for `commit`, and raises TypeError if it was changed outside of `@applies`.
-    """
-    workflow = None if context.asks is None else context.asks.workflow
-    journal, opaque = context.journal, record.opaque
-    if workflow is None and opaque is None:
-        return None
-    effects = pb.TurnEffects(turn=turn, workflow=workflow)
-    state = None if opaque is None else opaque.change(context.state, context.tags, effects.state)
-    if journal is not None and opaque is not None and record.spec.appliers:
-        opaque.check(journal)
-    if state is None and workflow is None and (journal is None or journal.is_silent):
-        return None
-    if context.asks is not None and context.asks.keeps_broadcast:
-        effects.keeps_broadcast, effects.answers = True, context.asks.answers
-    for event in () if journal is None else journal.emitted:
-        message = effects.events.add(name=event.name).value
-        message.type_url, message.value = event.type_url, event.payload
-    if journal is not None and journal.beginning is not None:
-        beginning = effects.beginning
-        beginning.place, beginning.state.type_url, beginning.state.value = journal.beginning
-    return effects
-
-
-def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:
-    """Encodes a turn's output. Returns the result's type URL and bytes, and the operations on its CRDT state."""
-    type_url, payload = payloads.encode(result)
-    mutations = b"" if state is None else values.mutations_to_bytes(state.pending)
-    size = len(payload) + len(mutations) + (0 if effects is None else effects.ByteSize())
-    if size > ANSWER_SIZE_BYTES_MAX:
-        raise payloads.PayloadError(f"answer of {size} bytes exceeds {ANSWER_SIZE_BYTES_MAX}; return less at a time")
-    return type_url, payload, mutations
-
-
-def _describe(error: BaseException) -> str:
-    """Returns the error message for the caller. Unexpected exceptions are prefixed with their class name."""
-    try:
-        text = str(error)
-    except Exception:
-        text = "its message can't be shown"
-    if isinstance(error, asyncio.CancelledError):
-        return text or "the turn was cancelled"
-    if isinstance(error, BindingError | payloads.PayloadError | CrdtError | Refused | StatusError):
-        return text
-    return f"{type(error).__name__}: {text}" if text else type(error).__name__
-
-
-def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
-    """Whether the action's `Retry` policy forbids retrying after this error. Every policy excludes `BindingError`."""
-    if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
-        return False
-    return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
-
-
-def _refusal(error: BaseException) -> str:
-    """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise ""."""
-    if isinstance(error, Refused):
-        return error.refusal
-    return Refused("insufficient_rights").refusal if isinstance(error, InsufficientRights) else ""
 
 
 def _column(column: Sequence[Any], count: int, default: Any) -> Any:

@@ -1,0 +1,171 @@
+"""Ends a turn: commits or rolls back the host's copy of the state, and queues the result or failure for the node."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Any, Final
+
+from crdtmesh.crdts.errors import CrdtError, InsufficientRights
+from crdtmesh.observability import logs
+from crdtmesh.sdk.actors.binding import BindingError
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.responses import answered, refused
+from crdtmesh.sdk.actors.status_error import StatusError
+from crdtmesh.sdk.actors.system import ActionSpec
+from crdtmesh.sdk.errors import Refused
+from crdtmesh.sdk.host.actor_records import ActorRecord
+from crdtmesh.sdk.host.answers import ANSWER_SIZE_BYTES_MAX, Answers
+from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, traceback_of
+from crdtmesh.sdk.live.base import LiveState
+from crdtmesh.wire import payloads, values
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
+
+log = logging.getLogger("crdtmesh.sdk.host")
+
+CALLER_LEFT: Final = "the caller stopped waiting"
+"""The message with which a turn is cancelled at the node's request."""
+
+_LOG_PERIOD_S: Final = 1.0  # rate limit, because callers can make handlers raise at any rate
+
+
+class TurnResults:
+    """Ends the turns of one stream.
+
+    Args:
+        answers: the queue of unsent results.
+    """
+
+    def __init__(self, answers: Answers) -> None:
+        self._answers = answers
+        self._now_s = asyncio.get_running_loop().time
+        self._logged_at = -_LOG_PERIOD_S
+
+    def answer(self, record: ActorRecord, turn: int, context: Context[Any], result: Any) -> None:
+        """Commits a turn whose handler has returned. The turn fails instead if its output cannot be sent."""
+        if context.steps is not None and (step := context.steps.end()):
+            self._answers.report_progress(turn, *step)
+        try:
+            _check_unassigned(record, context)
+            if context.response is not None or isinstance(result, StatusError):
+                is_delegated = context.asks is not None and context.asks.is_delegated
+                result = answered(context.response, result, is_delegated=is_delegated)
+            effects = _effects(record, turn, context)
+            type_url, payload, mutations = _encode(record.state, result, effects)
+            self._answers.add(turn, type_url, payload, mutations, effects)
+        except Exception as error:
+            self.fail(record, turn, error, context)
+        else:
+            if mutations and record.state is not None:
+                record.state.commit()
+            if effects is not None and record.opaque is not None:
+                record.opaque.commit()
+
+    def fail(
+        self,
+        record: ActorRecord,
+        turn: int,
+        error: BaseException,
+        context: Context[Any] | None = None,
+        action: ActionSpec | None = None,
+    ) -> None:
+        """Rolls a turn back and reports its error. `context` is None if the turn failed before its handler started."""
+        if context is not None and context.steps is not None and (step := context.steps.end()):
+            self._answers.report_progress(turn, *step)
+        if record.state is not None:
+            record.state.roll_back()
+        if record.opaque is not None:
+            record.opaque.roll_back()
+        item = None if context is None else refused(context.response, error)
+        refusal = _refusal(error)
+        if item is None:
+            is_job = context is not None and context.steps is not None
+            if action is None and context is not None:  # invalid arguments fail before the context exists
+                action = record.spec.actions.get(context.action)
+            traceback, is_final = traceback_of(error) if is_job else "", _is_excluded(action, error)
+            self._answers.fail(turn, _describe(error), refusal=refusal, traceback=traceback, is_final=is_final)
+        else:
+            self._answers.add(turn, *payloads.encode(item), b"")
+        now = self._now_s()
+        is_ended = isinstance(error, asyncio.CancelledError) and error.args in ((CALLER_LEFT,), (STREAM_CLOSED,))
+        is_expected = is_ended or refusal or isinstance(error, BindingError | payloads.PayloadError | StatusError)
+        if not is_expected and now - self._logged_at >= _LOG_PERIOD_S:
+            # The caller gets the message; the traceback is logged here.
+            self._logged_at = now
+            logs.event(log, logging.WARNING, "turn.failed", exc_info=error, actor=record.spec.name)
+
+
+def _check_unassigned(record: ActorRecord, context: Context[Any]) -> None:
+    """Refuses a turn that replaced a replicated state by assignment, since the new object would be lost.
+
+    Raises:
+        TypeError: `ctx.state` was assigned.
+    """
+    if record.opaque is not None or context.state is record.state:
+        return
+    if record.state is None:
+        raise TypeError(f"ctx.state was assigned, and {record.spec.name} has no state; declare it with state=")
+    raise TypeError(f"ctx.state was assigned; a state of type {record.state.type_name} is changed by its methods")
+
+
+def _effects(record: ActorRecord, turn: int, context: Context[Any]) -> pb.TurnEffects | None:
+    """Returns the turn's changed opaque state, events and requested effects, or None if it has none of these.
+
+    Also prepares the opaque state for `commit`, and raises TypeError if it was changed outside of `@applies`.
+    """
+    workflow = None if context.asks is None else context.asks.workflow
+    journal, opaque = context.journal, record.opaque
+    if workflow is None and opaque is None:
+        return None
+    effects = pb.TurnEffects(turn=turn, workflow=workflow)
+    state = None if opaque is None else opaque.change(context.state, context.tags, effects.state)
+    if journal is not None and opaque is not None and record.spec.appliers:
+        opaque.check(journal)
+    if state is None and workflow is None and (journal is None or journal.is_silent):
+        return None
+    if context.asks is not None and context.asks.keeps_broadcast:
+        effects.keeps_broadcast, effects.answers = True, context.asks.answers
+    for event in () if journal is None else journal.emitted:
+        message = effects.events.add(name=event.name).value
+        message.type_url, message.value = event.type_url, event.payload
+    if journal is not None and journal.beginning is not None:
+        beginning = effects.beginning
+        beginning.place, beginning.state.type_url, beginning.state.value = journal.beginning
+    return effects
+
+
+def _encode(state: LiveState | None, result: Any, effects: pb.TurnEffects | None) -> tuple[str, bytes, bytes]:
+    """Encodes a turn's output. Returns the result's type URL and bytes, and the operations on its CRDT state."""
+    type_url, payload = payloads.encode(result)
+    mutations = b"" if state is None else values.mutations_to_bytes(state.pending)
+    size = len(payload) + len(mutations) + (0 if effects is None else effects.ByteSize())
+    if size > ANSWER_SIZE_BYTES_MAX:
+        raise payloads.PayloadError(f"answer of {size} bytes exceeds {ANSWER_SIZE_BYTES_MAX}; return less at a time")
+    return type_url, payload, mutations
+
+
+def _describe(error: BaseException) -> str:
+    """Returns the error message for the caller. Unexpected exceptions are prefixed with their class name."""
+    try:
+        text = str(error)
+    except Exception:
+        text = "its message can't be shown"
+    if isinstance(error, asyncio.CancelledError):
+        return text or "the turn was cancelled"
+    if isinstance(error, BindingError | payloads.PayloadError | CrdtError | Refused | StatusError):
+        return text
+    return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def _is_excluded(action: ActionSpec | None, error: BaseException) -> bool:
+    """Whether the action's `Retry` policy forbids retrying after this error. Every policy excludes `BindingError`."""
+    if action is None or action.retry is None or isinstance(error, asyncio.CancelledError):
+        return False
+    return isinstance(error, BindingError) or not isinstance(error, action.retry.on)
+
+
+def _refusal(error: BaseException) -> str:
+    """Returns the serialized reason and values of a `Refused` or `InsufficientRights` error, and otherwise ""."""
+    if isinstance(error, Refused):
+        return error.refusal
+    return Refused("insufficient_rights").refusal if isinstance(error, InsufficientRights) else ""
