@@ -103,7 +103,8 @@ class Polls:
         self._quorum = quorum
         self._expiry = expiry
         self._held: dict[ShardName, _Held] = {}
-        self._hurried_ms = 0
+        # Until this time, removals need no poll. It is monotonic, so that a clock that is set back cannot extend it.
+        self._hurried_ns = kernel.now_ns
         self._started_ns = kernel.now_ns
         self.due_ms = NEVER_DUE_MS
 
@@ -117,7 +118,7 @@ class Polls:
         Args:
             since_ms: only a poll that began at or after this time allows the removal.
         """
-        if wall_ms < self._hurried_ms or self._is_alone(key.system):
+        if self._kernel.now_ns < self._hurried_ns or self._is_alone(key.system):
             return True
         held = self._held.get((key.system, shard))
         if held is None:
@@ -172,7 +173,7 @@ class Polls:
 
     def hurry(self) -> None:
         """Allows the removal of all expired entries without waiting for the other voters, because memory is short."""
-        self._hurried_ms = self._expiry.wall_ms + HURRY_MS
+        self._hurried_ns = self._kernel.now_ns + HURRY_MS * _MS_NS
         for held in self._held.values():
             held.waits_ns = None
             self._release(held, list(held.entries))

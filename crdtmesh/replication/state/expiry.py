@@ -212,14 +212,29 @@ class Expiry:
     # --- entries that are due
 
     def advance(self, wall_ms: int, now_ns: int) -> None:
-        """Updates the time. If the wall clock fell by more than GRACE_MS, unhides the entries hidden too early."""
+        """Updates the time, and corrects the schedule if the wall clock fell by more than GRACE_MS."""
         was_ahead = wall_ms < self.wall_ms - GRACE_MS
         self.wall_ms, self.now_ns = wall_ms, now_ns
         if was_ahead:
-            for key, expires_ms in list(self._due.items()):
-                if expires_ms > wall_ms:
-                    self.unhide(key)
-                    self.enqueue(key, expires_ms)
+            self._reschedule()
+
+    def _reschedule(self) -> None:
+        """Unhides the entries that were hidden too early, and replaces the times that a fast clock has computed.
+
+        Entries that have really expired are queued too, because their next removal attempt or poll may have been
+        scheduled by the fast clock.
+        """
+        for key, expires_ms in list(self._due.items()):
+            if expires_ms <= self.wall_ms:
+                self.enqueue(key, expires_ms)
+            elif self._stated_ms(key) == GONE_MS:
+                self._due[key] = self.wall_ms  # a deleted register expired when this node saw the deletion
+                self.enqueue(key, self.wall_ms)
+            else:
+                self._show(key)
+                self.enqueue(key, expires_ms)
+        for key in self._ids:
+            self.enqueue(key, self.wall_ms + max(0, self.ids_rest_ms(key) or 0))
 
     def enqueue(self, key: EntryKey, due_ms: int) -> None:
         """Queues an entry for `due_ms`, unless it is already queued for an earlier time."""
