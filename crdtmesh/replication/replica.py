@@ -542,6 +542,7 @@ class Replica:
         drift_max_ms = self.options.drift_max_ms
         self._systems.renew(HybridClock(replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms + 1))
         self._kernel.is_identity_lost = False
+        self._kernel.due.add(FlushStep.RECOVERY)  # `Bootstrap.follow` could not write without an id
 
     def counters(self) -> dict[str, int]:
         """Returns the replica's counters and gauges by name. `docs/reference/metrics.md` explains them."""

@@ -124,7 +124,11 @@ class Bootstrap:
 
         Does nothing if the disk has failed, if this node is no longer the sole voter, or if the age is at its limit.
         The age matters if two single-node meshes meet, because the younger mesh dissolves and joins the older.
+        While the node waits for a new replica id it cannot write, so it tries again after a second.
         """
+        if self._kernel.is_identity_lost:
+            self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + _SECOND_NS)
+            return
         record = self._read_record()
         if self._kernel.read_only_reason is None and self.is_sole_voter and record.step < LONG_STEP:
             self._write_record(record.step + 1, record.disk_tag)
@@ -137,7 +141,7 @@ class Bootstrap:
 
         A mesh that an older release created has no such record, so one of its voters writes the record here.
         """
-        if self._kernel.read_only_reason is not None:
+        if self._kernel.read_only_reason is not None or self._kernel.is_identity_lost:
             return
         voters, record = self._voters.of(MESH_SYSTEM), self._read_record()
         if len(voters) > 1:

@@ -3,10 +3,10 @@
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.agreement.registers import STAMPS_TAG, UNTIL_TAG, current
-from crdtmesh.replication.levels import MAJORITY
+from crdtmesh.replication.levels import MAJORITY, voters_key
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, LevelTimeout, Persist
-from crdtmesh.replication.quorum.bootstrap_status import NEW, BootstrapStatus
+from crdtmesh.replication.quorum.bootstrap_status import LONG_STEP, NEW, BootstrapStatus
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
 
 SEAT = EntryKey("home", "seat", "LWWRegister")
@@ -119,3 +119,44 @@ def test_yielding_ends_in_flight_writes_and_invalidates_running_turns() -> None:
     assert ["write"] == [event.ticket for event in mesh["a"].of(LevelTimeout)]
     assert view.is_detached
     assert empty.is_detached
+
+
+def lose_replica_id(mesh: Mesh) -> None:
+    """Shows node `a` an event of its own replica id, which a copy of the node has issued."""
+    twin = Mesh(mesh.nodes)
+    twin.connect_all()
+    twin.drain()
+    for number in range(3):
+        twin.update("a", LIST, add(f"{number}"))
+    twin.drain()
+    mesh["a"].replica._kernel.check_own_dots(mesh.shard("a", LIST), twin.shard("a", LIST).applied, "b")
+    assert mesh["a"].replica._kernel.is_identity_lost
+
+
+def test_node_that_lost_its_replica_id_records_its_age_once_it_has_a_new_id() -> None:
+    mesh = founded("ab")
+    replica = mesh["a"].replica
+    mesh.update("a", LIST, add("milk"))
+    lose_replica_id(mesh)
+
+    mesh.advance(1)
+    assert (0, "a") == named(replica.bootstrap.status())
+
+    replica.renew_replica_id(mesh.rng.randbytes(16))
+    mesh.advance(1)
+    assert (1, "a") == named(replica.bootstrap.status())
+
+
+def test_node_that_lost_its_replica_id_writes_a_missing_bootstrap_record_once_it_has_a_new_id() -> None:
+    mesh = Mesh("ab")
+    replica = mesh["a"].replica
+    mesh.update("a", LIST, add("milk"))
+    mesh.update("a", voters_key("_mesh"), add("a"))  # as an older release did, without a bootstrap record
+    lose_replica_id(mesh)
+
+    mesh["a"].flush()
+    assert BootstrapStatus() == replica.bootstrap.status()
+
+    replica.renew_replica_id(mesh.rng.randbytes(16))
+    mesh["a"].flush()
+    assert (LONG_STEP, "a") == named(replica.bootstrap.status())
