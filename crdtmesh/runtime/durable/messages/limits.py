@@ -42,6 +42,10 @@ date.
 # Each drop leaves a dead letter, so dropping messages one by one would flood the dead letters.
 _DROPPED_PART: Final = 10
 
+# Expired messages are dropped only once the oldest has been expired for this long. Otherwise every sweep of a steadily
+# used topic would leave a dead letter, and a week of sweeps would displace all other dead letters.
+_EXPIRED_MS_MIN: Final = 6 * 3_600_000
+
 
 def size_refusal(size_bytes: int, groups: int) -> tuple[ErrorCode, str] | None:
     """Returns an error if a message is too large, or None. Its copies for all subscribers must fit into one write."""
@@ -97,15 +101,16 @@ class BacklogLimits:
             backlog.hosted_ns = self._kernel.now_ns
 
     def sweep(self, backlog: Backlog) -> None:
-        """Drops the messages older than `AGE_MS_MAX`, if their subscriber has had no host for an hour."""
+        """Drops the messages older than `AGE_MS_MAX`, in batches, if their subscriber has had no host for an hour."""
         self.record_host(backlog)
         until_ms = self._kernel.agreed_ms - AGE_MS_MAX
         old = [block for block, (began, _, _) in backlog.blocks.items() if time_ms(began) < until_ms]
-        if old and self._is_abandoned(backlog):
-            found = [(block, each) for block in old for each in backlog.elements(block)]
-            self._drop(
-                backlog, [pair for pair in found if time_ms(head_of(pair[1])[0]) < until_ms], "30 days had passed"
-            )
+        if not old or not self._is_abandoned(backlog):
+            return
+        found = sorted((time_ms(head_of(each)[0]), block, each) for block in old for each in backlog.elements(block))
+        if found and found[0][0] < until_ms - _EXPIRED_MS_MIN:
+            expired = [(block, each) for at_ms, block, each in found if at_ms < until_ms]
+            self._drop(backlog, expired, "30 days had passed")
 
     def _is_abandoned(self, backlog: Backlog) -> bool:
         """Whether a backlog's subscriber has had no host on any node for an hour.

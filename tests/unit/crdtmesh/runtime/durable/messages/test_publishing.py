@@ -141,3 +141,16 @@ def test_node_waits_longer_for_its_first_links_if_gossip_shows_a_live_majority()
     node.advance(11_000)
     call = send(node, 2)
     assert node.reply(call)
+
+
+def test_steadily_expiring_messages_do_not_flood_the_dead_letters():
+    node = keeping()
+    node.lose(node.connect(listening()))
+    for number in range(60):
+        send(node, number)
+        node.advance(10 * MINUTE_MS)
+    node.advance(30 * DAY_MS - 600 * MINUTE_MS)
+    for _ in range(120):
+        node.advance(10 * MINUTE_MS)
+    assert [] == node.runtime.consumer_lags()
+    assert 2 == len(node.runtime.dead_letters.keys())
