@@ -6,6 +6,7 @@ Both endpoints use this module. Reading a request from the network is left to `g
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from crdtmesh.common.call_metadata import JOB_METADATA
@@ -19,6 +20,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RuntimeRefusal
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
+from crdtmesh.runtime.messaging.channels import InstanceTopic
 from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Invocation
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
@@ -35,6 +37,9 @@ REVISION_DIGITS_MAX: Final = 19
 HOST_TIMEOUT_S: Final = 10.0
 """How long spawn and schedule requests wait for this node's own host to register. Equal to a call's default timeout."""
 HOST_PERIOD_S: Final = 0.05
+
+# The most subscriptions that one request asks the peers to confirm, so that the request fits into one message.
+_CONFIRMED_AT_ONCE: Final = 256
 
 
 class Invoked(NamedTuple):
@@ -133,6 +138,8 @@ class SpawnApi:
     async def spawn(self, request: protocol_pb2.SpawnRequest, *, system: str = "", revision: str = "") -> Spawned:
         """Creates instances of UNNAMED templates. They are recorded on disk when this returns.
 
+        If the instances subscribe to topics, this also waits until the linked nodes have their subscriptions.
+
         Args:
             request: names the instances.
             system: the actor system of ids that name none.
@@ -146,7 +153,7 @@ class SpawnApi:
         instances = [address_from(actor, system) for actor in request.actors]
         try:
             await self.host_awaited(*instances)
-            self._engine.woken().spawn(instances)
+            subscriptions = self._engine.woken().spawn(instances)
             await self._engine.committed()
         except RuntimeRefusal as refused:
             return _not_spawned(str(refused), refused.code)
@@ -155,12 +162,21 @@ class SpawnApi:
             return _not_spawned(words, code)
         except CommitLost as lost:
             return _not_spawned(str(lost), ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN)
+        if subscriptions and (failure := await self._subscriptions_awaited(subscriptions)) is not None:
+            return _not_spawned(failure.message, failure.code, Outcome.UNKNOWN)  # the instances already exist
         for instance in instances if wanted else ():
             reply = await self._pending.restore(instance, wanted)
             if isinstance(reply, CallFailure):
                 return _not_spawned(reply.message, reply.code, Outcome.UNKNOWN)  # the instances already exist
         accepted = protocol_pb2.RequestStatus(status=protocol_pb2.OK, message=ACCEPTED)
         return Spawned(protocol_pb2.SpawnResponse(status=accepted), None)
+
+    async def _subscriptions_awaited(self, subscriptions: Sequence[InstanceTopic]) -> CallFailure | None:
+        """Waits until the linked nodes have these subscriptions. Returns the failure if this node refuses to wait."""
+        method = self._engine.runtime.publishing.await_subscribed
+        starts = range(0, len(subscriptions), _CONFIRMED_AT_ONCE)
+        requests = [self._pending.request(method, subscriptions[at : at + _CONFIRMED_AT_ONCE]) for at in starts]
+        return next((each for each in await asyncio.gather(*requests) if isinstance(each, CallFailure)), None)
 
     async def host_awaited(self, *actors: ActorAddress, timeout_s: float = HOST_TIMEOUT_S) -> None:
         """Waits while this node's own host is starting, because it may register actors that are still unknown.

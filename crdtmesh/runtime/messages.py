@@ -81,7 +81,8 @@ That node uses the ballot of the running activation, which a new ballot would pr
 SUBSCRIBED: Final = "\x1fsubscribed"
 """The internal command that asks a node to reply once it has stored an actor's subscription on disk.
 
-The topic is sent in the type URL field.
+The topic is sent in the type URL field. For spawned instances that field is empty, and the payload lists each
+subscription as [system, name, parent, topic].
 """
 
 COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})

@@ -28,6 +28,7 @@ from crdtmesh.runtime.messages import (
     ToPeer,
 )
 from crdtmesh.runtime.messaging.consumers import with_consumers
+from crdtmesh.runtime.messaging.channels import InstanceTopic
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
@@ -255,12 +256,14 @@ class Runtime:
 
     # --- instances of templates
 
-    def spawn(self, instances: Sequence[ActorAddress]) -> None:
-        """Records instances of templates and subscribes them, without activating them. See `Instances.spawn`."""
+    def spawn(self, instances: Sequence[ActorAddress]) -> list[InstanceTopic]:
+        """Records instances of templates (`Instances.spawn`) without activating them. Returns their subscriptions."""
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
+        subscriptions: list[InstanceTopic] = []
         for instance in instances:
             if template := self.instances.template_of(instance):
-                self._channels.spawned(instance._replace(parent=template))
+                subscriptions += self._channels.spawned(instance._replace(parent=template))
+        return subscriptions
 
     def forget(self, actor: ActorAddress) -> bool:
         """Deletes an actor's subscriptions and the record of which template it was spawned from, but not its state.

@@ -17,7 +17,7 @@ message, so the backlog of a removed action is never directed to a sibling.
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import permutations
-from typing import Final
+from typing import Final, TypeAlias
 
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.replication.errors import ReplicationError
@@ -46,6 +46,9 @@ _ALL: Final = "\x1fall"
 
 # The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
 _CACHED_TOPICS_MAX: Final = 4_096
+
+InstanceTopic: TypeAlias = tuple[ActorAddress, str]
+"""An instance of a template, and a topic that it subscribes to."""
 
 
 class Channels:
@@ -173,6 +176,10 @@ class Channels:
         channels = (*self.durable.of_actor(group.actor), *self._of_instances.of_actor(group.actor))
         return sorted({topic for topic, action in channels if (action or DEFAULT_ACTION) == group.action})
 
+    def instance_topics(self, instance: ActorAddress) -> set[str]:
+        """Returns the topics for which an instance of a template has a stored subscription."""
+        return {each.topic for each in self._of_instances.of_actor(instance)}
+
     # --- changes
 
     def names_changed(self) -> None:
@@ -215,10 +222,11 @@ class Channels:
         if has_other_release and all(each in definition.channels for each in stored):
             self.durable.change(actor, ended.topic, add=[ended.action])
 
-    def spawned(self, instance: ActorAddress) -> None:
+    def spawned(self, instance: ActorAddress) -> list[InstanceTopic]:
         """Subscribes a spawned instance to its template's topics, even if only another node hosts the template.
 
         Existing subscriptions stay as they are. The next activation updates them from the definition that it runs.
+        Returns the subscriptions to all of the template's topics, whether they are new or not.
 
         Raises:
             ReplicationError: the node is read-only, or a topic has too many subscriptions.
@@ -227,9 +235,10 @@ class Channels:
         remote = None if self._hosts.has_host(template) else self._remote_offers.offer(template)
         offer = remote or self._hosts.definition(template)
         channels = () if offer is None else offer.channels
-        subscribed = {each.topic for each in self._of_instances.of_actor(instance)}
-        for topic in sorted({each.topic for each in channels} - subscribed):
+        topics = {each.topic for each in channels}
+        for topic in sorted(topics - self.instance_topics(instance)):
             self._replace(self._of_instances, instance, channels, topic)
+        return [(instance, topic) for topic in sorted(topics)]
 
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:
         """Subscribes an instance of a template to its declared topics, when the instance is activated."""

@@ -3,15 +3,18 @@
 A node stores a durable message for the subscriptions that it knows. Two waits ensure that it knows them all, if the
 nodes are reachable:
 
-- A new subscription is acknowledged when every linked node has it on disk, or after `CONFIRM_MS`.
+- A new subscription, or the spawn of an instance that subscribes, is acknowledged when every linked node has the
+  subscription on disk, or after `CONFIRM_MS`.
 - A node that may have missed subscriptions, because it has just started or has lost its lease, holds durable messages
   back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it knows.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from crdtmesh.crdts.core.values import decode, encode
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.quorum.lease import FRESH_NS, WANTED_NS, LeaseState
 from crdtmesh.runtime.address import ActorAddress
@@ -26,7 +29,7 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
-from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels
+from crdtmesh.runtime.messaging.channels import DEFAULT_ACTION, Channels, InstanceTopic
 from crdtmesh.runtime.messaging.message_batches import MessageBatches
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -214,27 +217,44 @@ class Publishing:
             code, message = refusal(error)
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return True
+        self._await_peers(turn, STATE_CHANGED if is_new else STATE_UNCHANGED, actor, topic, b"")
+        return True
+
+    def await_subscribed(self, caller: CallerId, call_id: int, subscriptions: Sequence[InstanceTopic]) -> None:
+        """Replies once the linked nodes have these subscriptions of spawned instances, or `CONFIRM_MS` has passed."""
+        if (turn := self._admit(caller, call_id, "")) is not None:
+            # The command is addressed to no actor, because an older node would treat it as a call to that actor.
+            payload = encode([[*actor, topic] for actor, topic in subscriptions])
+            self._await_peers(turn, "", ActorAddress("", self._kernel.placement.node), "", payload)
+
+    def _await_peers(self, turn: Turn, reply: str, actor: ActorAddress, topic: str, payload: bytes) -> None:
+        """Sends `SUBSCRIBED` to all linked nodes, and replies to `turn` once each has responded or timed out."""
         turn.phase, turn.has_written = TurnPhase.HELD, True
         awaited = {self._kernel.placement.node, *self._routes.reachable}
 
         def confirmed(node: str, _: CallFailure | str) -> None:
             awaited.discard(node)
             if not awaited:
-                self._replies.hold(turn, STATE_CHANGED if is_new else STATE_UNCHANGED, b"")
+                self._replies.hold(turn, reply, b"")
 
         for node in sorted(self._routes.reachable):
             done, now_ns = partial(confirmed, node), self._kernel.now_ns
-            self._workflows.ask(node, actor, SUBSCRIBED, topic, now_ns=now_ns, done=done, timeout_ms=CONFIRM_MS)
+            self._workflows.ask(
+                node, actor, SUBSCRIBED, topic, payload, now_ns=now_ns, done=done, timeout_ms=CONFIRM_MS
+            )
         confirmed(self._kernel.placement.node, "")
-        return True
 
     def confirm(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """Handles a peer's request to confirm a new subscription: replies once the subscription is on this disk."""
+        """Handles a peer's request to confirm new subscriptions: replies once the subscriptions are on this disk."""
+        topic, missing = turn.call[3], _subscriptions_in(turn.call[4])
 
         def step() -> bool:
-            if is_known := Channel(turn.call[3], DEFAULT_ACTION) in self._channels.durable.of_actor(actor):
-                self._replies.hold(turn, "", b"")
-            return is_known
+            while missing and missing[-1][1] in self._channels.instance_topics(missing[-1][0]):
+                missing.pop()
+            if missing or (topic and Channel(topic, DEFAULT_ACTION) not in self._channels.durable.of_actor(actor)):
+                return False
+            self._replies.hold(turn, "", b"")
+            return True
 
         self._run(turn, step)
 
@@ -307,3 +327,17 @@ class Publishing:
     def next_ns(self) -> int | None:
         """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""
         return self._kernel.now_ns + _RECHECK_NS if self._waiting or self._held else None
+
+
+def _subscriptions_in(payload: bytes) -> list[InstanceTopic]:
+    """Decodes the payload of a `SUBSCRIBED` command. Returns an empty list if the payload is empty or malformed."""
+    try:
+        listed = decode(payload)
+    except CodecError:
+        return []
+    found: list[InstanceTopic] = []
+    for each in listed if isinstance(listed, tuple) else ():
+        match each:
+            case (str(system), str(name), str(parent), str(topic)):
+                found.append((ActorAddress(system, name, parent), topic))
+    return found

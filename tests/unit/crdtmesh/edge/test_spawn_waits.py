@@ -1,4 +1,4 @@
-"""Spawning instances while the node's own host is still starting."""
+"""Spawning waits for a starting host, and until the linked nodes have the subscriptions of the instances."""
 
 from __future__ import annotations
 
@@ -12,7 +12,12 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.errors import SpawnRefused
+from crdtmesh.runtime.messaging.publishing import CONFIRM_MS
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+from tests.unit.crdtmesh.runtime.durable.messages.test_consumer_groups import consume, send
+from tests.unit.crdtmesh.runtime.durable.messages.test_publishing import pair
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, listening
+from tests.unit.crdtmesh.runtime.mesh import CALLER, SYSTEM, Node, run
 
 
 class Engine:
@@ -47,3 +52,53 @@ async def test_instances_wait_only_for_a_starting_host(
     request = protocol_pb2.SpawnRequest(actors=[actor_pb2.ActorId(name="blue", system="s", parent="room")])
     spawned = await SpawnApi(engine, pending=None, access=Access("default")).spawn(request)
     assert (looks, awaits_host) == (engine.looks, spawned.failure is None)
+
+
+class NodeEngine:
+    """Serves as the engine and the pending calls of a hand-driven node. A request runs the mesh until its reply."""
+
+    def __init__(self, node: Node, peer: Node | None = None) -> None:
+        self.runtime, self.node, self.peer = node.runtime, node, peer
+
+    def woken(self) -> Any:
+        return self.runtime.at(self.node.now_ns, self.node.wall_ms)
+
+    async def committed(self) -> None:
+        self.node.flush()
+
+    async def request(self, method: Any, *arguments: Any) -> Any:
+        self.node.calls += 1
+        method(CALLER, self.node.calls, *arguments)
+        self.node.flush()
+        while self.node.outcome(self.node.calls) is None:
+            if self.peer is None:
+                self.node.advance(50)
+            else:
+                run(50, self.node, self.peer)
+        return self.node.reply(self.node.calls)
+
+
+async def spawn_bills(engine: Any, *names: str) -> None:
+    ids = [actor_pb2.ActorId(name=name, system=SYSTEM, parent="bills") for name in names]
+    spawned = await SpawnApi(engine, engine, Access("default")).spawn(protocol_pb2.SpawnRequest(actors=ids))
+    assert spawned.failure is None
+
+
+async def test_message_published_at_another_node_right_after_a_spawn_reaches_the_instances() -> None:
+    a, b = pair()
+    host = a.connect(listening(kind=Kind.UNNAMED))
+    b.connect(*SHOP)  # a node with a host keeps its lease, and so publishes at once
+    run(3_000, a, b)
+    began_ns = a.now_ns
+    await spawn_bills(NodeEngine(a, b), "bills-1", "bills-2")
+    assert a.now_ns - began_ns < CONFIRM_MS * 1_000_000
+    b.reply(send(b, 1))
+    assert [[("echo", 1), ("echo", 1)]] == consume([host], lambda: run(100, a, b))
+
+
+async def test_spawn_waits_for_a_peer_that_lacks_the_subscription_for_two_seconds_at_most() -> None:
+    a, _ = pair()
+    a.connect(listening(kind=Kind.UNNAMED))
+    began_ns = a.now_ns
+    await spawn_bills(NodeEngine(a), "bills-1")
+    assert 2_000 <= (a.now_ns - began_ns) // 1_000_000 <= 2_200
