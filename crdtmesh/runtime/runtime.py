@@ -27,8 +27,8 @@ from crdtmesh.runtime.messages import (
     Outgoing,
     ToPeer,
 )
-from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.channels import InstanceTopic
+from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions

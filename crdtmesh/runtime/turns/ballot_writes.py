@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state import operation_ids
@@ -102,12 +104,23 @@ def write_state(  # noqa: PLR0913 - options by name
         companions=[*companions, *companion_parts(activation.key, relayed)],
         answer=answer,
     )
-    result = replica.apply(update, wall_ms=wall_ms)
+    try:
+        result = replica.apply(update, wall_ms=wall_ms)
+    except (CrdtError, ReplicationError):
+        _undo_steps(activation)
+        raise
     activation.embedded_calls = lineage.calls
     version = result.entry.version
     activation.wrote(written, version)
     activation.latest = None if activation.view is None else (version, state, lineage)
     return result.event
+
+
+def _undo_steps(activation: Activation) -> None:
+    """Forgets the events, offsets and rows of a refused write, so that no later confirmation covers them."""
+    for progress in (activation.archive, activation.offsets, activation.rows):
+        if progress is not None:
+            progress.undo_step()
 
 
 def is_newest(activations: Mapping[EntryKey, Activation], activation: Activation, lineage: Lineage) -> bool:

@@ -11,6 +11,7 @@ from typing import Final
 from crdtmesh.common.call_metadata import INEXACT_BASE, OMITTED_METADATA
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.runtime.definition import FOLD_ACTION
+from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
@@ -119,6 +120,10 @@ def record_turn(
         caller += METADATA_SEPARATOR + metadata
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
+    if not tail.last and archive is not None and archive.life >= ballot.counter:
+        # The state has expired while this activation kept its ballot, so the ballot's counter is already the generation
+        # of the expired history. Counters follow the clock in milliseconds, so later ballots exceed the next number.
+        ballot = ballot._replace(counter=archive.life + 1)
     result = recorded(lineage, turn.call[2:5], emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
     if size_bytes > VALUE_SIZE_BYTES_MAX and lineage.events.full_parts(tail.last):
@@ -216,6 +221,12 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
     activation.unconfirmed = write_state(kernel.replica, activation, state, lineage, wall_ms=kernel.wall_ms)
     assert activation.latest is not None, "a turn has an open view"
     return activation.latest[2]
+
+
+def requested_base(activation: Activation, effects: TurnEffects | None, lineage: Lineage) -> BaseSnapshot | None:
+    """Returns the base snapshot that a host has computed in a turn; None if there is none, or if it is outdated."""
+    base, archive = None if effects is None else effects.beginning, activation.archive
+    return base if base is not None and archive is not None and archive.accepts(base, lineage.events) else None
 
 
 def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:

@@ -34,6 +34,7 @@ from crdtmesh.runtime.turns.history_writes import (
     check_retention,
     record_row,
     record_turn,
+    requested_base,
     state_events,
     storable,
 )
@@ -169,7 +170,9 @@ class Results:
         emitted = () if effects is None else effects.events
         if definition.records_states:
             emitted = state_events(self._kernel, activation, turn, (before, after))
-        beginning = None if effects is None or turn.kind is not TurnKind.OWN else effects.beginning
+        beginning = (
+            None if effects is None or turn.kind is not TurnKind.OWN else requested_base(activation, effects, lineage)
+        )
         losers = opaque.losing_siblings(view.store)
         # A turn writes even if the state is unchanged when it has an operation id to record, or when it is a `resolve`
         # turn, whose write discards the conflicting values.

@@ -65,6 +65,8 @@ class ArchiveProgress:
 
     __slots__ = (
         "_cleared",
+        "_previous",
+        "_requested",
         "beginning",
         "begun",
         "check_ns",
@@ -79,12 +81,14 @@ class ArchiveProgress:
 
     def __init__(self, life: int) -> None:
         self.life = life
-        self.latest = UnconfirmedEvents(self, 0, 0)
+        self.latest = self._previous = UnconfirmedEvents(self, 0, 0)
         self.beginning: BaseSnapshot | None = None
         self.confirmed = self.cut = self.begun = self.unfolded = self.check_ns = 0
         self.is_large = self.may_split = False
         # The archived events and snapshots before this sequence number have been removed from their entries.
         self._cleared = 0
+        # The highest sequence number for which the host was asked for a base snapshot.
+        self._requested = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         """Prepares a state's next write: moves out the events that a majority has, and truncates expired events.
@@ -109,9 +113,21 @@ class ArchiveProgress:
         if not companions and self.begun > self._cleared:
             companions = truncation_changes(replica, state, tail.life, self.begun)
             self._cleared = self._cleared if companions else self.begun
-        self.latest = UnconfirmedEvents(self, tail.last, tail.begin)
+        self._previous, self.latest = self.latest, UnconfirmedEvents(self, tail.last, tail.begin)
         self.is_large = tail.size_bytes > LARGE_TAIL_BYTES
         return tail, companions
+
+    def undo_step(self) -> None:
+        """Forgets the write that `step` prepared, because it was refused. The next check truncates again."""
+        self.latest, self.cut = self._previous, 0
+
+    def accepts(self, base: BaseSnapshot, tail: Tail) -> bool:
+        """Whether a base snapshot from the host was requested for this history, and its events were still there.
+
+        The request waits in the actor's mailbox. Meanwhile the actor may be deleted and recreated, or an earlier
+        request may truncate the same events. The host then computes the snapshot from other events.
+        """
+        return tail.life == self.life and tail.begin < base.place <= self._requested
 
     def expire(self, replica: Replica, state: EntryKey, history_ms: int, *, is_folded: bool, now_ms: int) -> int:
         """Schedules the truncation of the oldest expired events. Returns the last one's sequence number; 0 if none.
@@ -136,7 +152,7 @@ class ArchiveProgress:
         if place < last:
             self.check_ns = 0
         if is_folded:
-            self.unfolded = place
+            self.unfolded, self._requested = place, max(self._requested, place)
         else:
             self.cut = place
         return place

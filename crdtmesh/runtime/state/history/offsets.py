@@ -185,11 +185,11 @@ class OffsetProgress:
         latest: the note numbers that the activation's latest write covers.
     """
 
-    __slots__ = ("_copied", "_tried", "confirmed", "kept", "latest")
+    __slots__ = ("_copied", "_previous", "_tried", "confirmed", "kept", "latest")
 
     def __init__(self) -> None:
         self.confirmed = self.kept = self._copied = self._tried = 0
-        self.latest = UnconfirmedOffsets(self, 0, 0)
+        self.latest = self._previous = UnconfirmedOffsets(self, 0, 0)
 
     def step(self, state: EntryKey, places: bytes) -> tuple[bytes, Sequence[Part]]:
         """Prepares the next write of a projection's state, moving out the oldest offsets if too many are embedded.
@@ -205,8 +205,12 @@ class OffsetProgress:
             if moved and (moved[-1][3] > self._copied or last >= self._tried + MOVED_AT_ONCE):
                 parts = [(offset_key(state, places, *note[:2]), [Operation("set", (note[2],))]) for note in moved]
                 self._copied, self._tried, copied = moved[-1][3], last, moved[-1][3]
-        self.latest = UnconfirmedOffsets(self, last, copied)
+        self._previous, self.latest = self.latest, UnconfirmedOffsets(self, last, copied)
         return places, parts
+
+    def undo_step(self) -> None:
+        """Forgets the write that `step` prepared, because it was refused."""
+        self.latest = self._previous
 
     def _without_kept(self, places: bytes) -> bytes:
         """Returns a projection's embedded offsets without those that a majority now has in entries of their own."""

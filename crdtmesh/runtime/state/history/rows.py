@@ -164,19 +164,19 @@ class RowProgress:
         latest: what the activation's latest write contains.
     """
 
-    __slots__ = ("confirmed", "epoch", "latest")
+    __slots__ = ("_previous", "confirmed", "epoch", "latest")
 
     def __init__(self, epoch: int) -> None:
         self.epoch = epoch
         self.confirmed = 0
-        self.latest = UnconfirmedRows(self, 0)
+        self.latest = self._previous = UnconfirmedRows(self, 0)
 
     def step(self, replica: Replica, state: EntryKey, log: RowLog) -> tuple[RowLog, list[Part]]:
         """Prepares the next write of a projection's state, moving out up to `MOVED_MAX` rows that a majority has.
 
         Returns the rows that stay embedded, and the changes that store the moved rows.
         """
-        self.latest = UnconfirmedRows(self, log.revision)
+        self._previous, self.latest = self.latest, UnconfirmedRows(self, log.revision)
         moved = [row for row in log.pending[:MOVED_MAX] if row.revision <= self.confirmed]
         parts: list[Part] = []
         for row in moved:
@@ -186,6 +186,10 @@ class RowProgress:
             if (old := _moved_row(replica, key)) is None or old.revision < row.revision:
                 parts.append((key, [Operation("set", (list(row),))]))
         return log._replace(pending=log.pending[len(moved) :]), parts
+
+    def undo_step(self) -> None:
+        """Forgets the write that `step` prepared, because it was refused."""
+        self.latest = self._previous
 
 
 class UnconfirmedRows(NamedTuple):

@@ -3,13 +3,14 @@
 import random
 
 from crdtmesh.common.call_metadata import INEXACT_BASE
+from crdtmesh.common.levels import WRITE_LEVEL_METADATA
 from crdtmesh.runtime.definition import FOLD_ACTION
 from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import CallFailure, TurnEffects
+from crdtmesh.runtime.messages import CallExtra, CallFailure, TurnEffects
 from crdtmesh.runtime.state.history.archiving import CHECK_MS_MIN
 from crdtmesh.runtime.state.history.blocks import BLOCK, BLOCK_TYPE, PART_MARK
 from crdtmesh.runtime.state.history.reading import base_snapshot_of, entries_of, events_after, tail_in
-from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, Emitted
+from crdtmesh.runtime.state.history.recording import EVENT_BYTES_MAX, BaseSnapshot, Emitted
 from crdtmesh.runtime.state.history.tail import PART
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.mesh import TYPE_URL, definition
@@ -135,3 +136,82 @@ def test_event_with_an_early_timestamp_does_not_expire_the_recent_events_before_
     for _ in range(4):
         node.advance(CHECK_MS_MIN)
     assert [2, 3] == [place for place, _ in events_after(node.replica, CART_KEY, 0).events]
+
+
+def test_actor_whose_state_expires_while_it_is_active_has_a_new_generation():
+    node, host = keeping(history_ms=DAY_MS)
+    emit(node, host, *[b"old"] * BLOCK)
+    node.update(CART_KEY, "set", ["t", b"7", {}], ttl_ms=100)
+    life = tail_in(node.replica, CART_KEY).life
+    node.advance(200)
+    emit(node, host, *[b"new"] * BLOCK)
+    emit(node, host, b"new")
+    assert [b"new"] * (BLOCK + 1) == stored(node)
+    assert life < tail_in(node.replica, CART_KEY).life
+
+
+def answer(node, host, effects, *, level):
+    call = node.call(CART, "add", extra=CallExtra({WRITE_LEVEL_METADATA: level}, None))
+    host.answer([(one(host).number, TYPE_URL, b"", effects)], [])
+    return node.outcome(call)
+
+
+def test_refused_write_does_not_count_as_confirmed():
+    node, host = keeping(history_ms=DAY_MS)
+    answer(node, host, emitting([b"1"]), level="local")
+    too_large = emitting(pictures(2 * PART))._replace(state=OpaqueState("t", b"x" * 2_900_000))
+    assert isinstance(answer(node, host, too_large, level="local"), CallFailure)
+    answer(node, host, (), level="majority")  # confirms the first write
+    for _ in range(2):
+        answer(node, host, emitting([b"unconfirmed"] * PART), level="local")
+    page = events_after(node.replica, CART_KEY, 0)
+    assert (2 * PART + 1, 0) == (page.last, page.settled)
+
+
+def test_snapshot_for_a_deleted_history_does_not_truncate_the_new_history():
+    node, host = keeping(history_ms=60_000, actions=frozenset({"add", FOLD_ACTION}))
+    emit(node, host, b"old", b"old", b"old")
+    node.wall_ms += 120_000
+    node.now_ns += CHECK_MS_MIN * 1_000_000
+    node.call(CART, "add")
+    running = one(host)
+    node.update(CART_KEY, "clear")
+    node.call(CART, "add")
+    host.answer([(running.number, TYPE_URL, b"", emitting([b"last"]))], [])
+    while turns := host.take():
+        for turn in turns:
+            folded = TurnEffects(beginning=BaseSnapshot(3, "t", b"folded"))
+            host.answer(
+                [(turn.number, TYPE_URL, b"", folded if turn.action == FOLD_ACTION else emitting([b"new"]))], []
+            )
+    page = events_after(node.replica, CART_KEY, 0)
+    assert (0, [b"new"]) == (page.begin, [event.payload for _, event in page.events])
+
+
+def test_late_snapshot_does_not_recreate_a_deleted_actor():
+    node, host = keeping(history_ms=60_000, actions=frozenset({"add", FOLD_ACTION}))
+    emit(node, host, b"old")
+    node.wall_ms += 120_000
+    node.now_ns += CHECK_MS_MIN * 1_000_000
+    node.call(CART, "add")
+    running = one(host)
+    node.update(CART_KEY, "clear")
+    host.answer([(running.number, TYPE_URL, b"", emitting([b"last"]))], [])
+    deleted = node.replica.written(CART_KEY).version
+    host.answer([(one(host).number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", b"")))], [])
+    assert deleted == node.replica.written(CART_KEY).version
+
+
+def test_second_fold_of_the_same_events_does_not_replace_the_base_snapshot():
+    # The host no longer finds the last expired event in the second fold, so it applies all later events too.
+    node, host = keeping(history_ms=60_000, actions=frozenset({"add", FOLD_ACTION}))
+    emit(node, host, b"old")
+    node.wall_ms += 120_000
+    node.call(CART, "add")
+    node.call(CART, "add")
+    for turn in host.take():
+        node.now_ns += CHECK_MS_MIN * 1_000_000
+        host.answer([(turn.number, TYPE_URL, b"", emitting([b"new"]))], [])
+    for turn, state in zip(host.take(), (b"after event 1", b"after event 3"), strict=True):
+        host.answer([(turn.number, "", b"", TurnEffects(beginning=BaseSnapshot(1, "t", state)))], [])
+    assert ("t", b"after event 1") == base_snapshot_of(node.replica, CART_KEY, events_after(node.replica, CART_KEY, 0))
