@@ -481,9 +481,7 @@ class Runtime:
         """If `key` is the record of a spawned actor that has been deleted, ends its timers and idle activations."""
         if (gone := self.instances.forgotten(key)) is None:
             return
-        for address in [
-            item for item in self._lifecycle.activations if (item.system, item.name) == gone and item.parent
-        ]:
+        for address in self._lifecycle.active_instances(*gone):
             self._scheduler.end(address)
             self._lifecycle.passivate_now(address)
 

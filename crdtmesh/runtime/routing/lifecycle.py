@@ -73,6 +73,8 @@ class Lifecycle:
         # is popped, the item is pushed back with the new deadline.
         self._idle: list[tuple[int, int, Activation]] = []
         self._suspects: deque[Activation] = deque()
+        # By system, the templates of which an instance has been activated, in insertion order.
+        self._templates: dict[str, dict[str, None]] = {}
         self.activations: dict[ActorAddress, Activation] = {}
         self.by_key = turns.state_access.activations
         self.evicted_count = 0
@@ -84,6 +86,7 @@ class Lifecycle:
         if len(self.activations) >= self._activations_max and not self.evict(1, now_ns=now_ns):
             return None
         if definition.address.parent:
+            self._templates.setdefault(definition.address.system, {})[definition.address.parent] = None
             self._remember(definition.address)
         if (consumer := host.activations.get(definition.address)) is not None:
             self.activations[definition.address] = consumer
@@ -369,6 +372,11 @@ class Lifecycle:
         main = self.activations.get(address)
         if main is not None and main.mailbox:
             self._turns.pump(main, now_ns=self._kernel.now_ns)
+
+    def active_instances(self, system: str, name: str) -> list[ActorAddress]:
+        """Returns the addresses of the active instances with this name, of any template. Complexity: O(templates)."""
+        addresses = [ActorAddress(system, name, template) for template in self._templates.get(system, {})]
+        return [address for address in addresses if address in self.activations]
 
     def passivate_now(self, address: ActorAddress) -> bool:
         """Passivates an actor at once if it is active and idle. Returns True if it was passivated."""

@@ -176,3 +176,24 @@ def test_instance_that_is_spawned_from_another_instance_has_its_template() -> No
     spawn(node, ActorAddress(SYSTEM, "adam", "eve"))
     node.call(ActorAddress(SYSTEM, "adam"), "echo")
     assert ActorAddress(SYSTEM, "adam", "customer") == answer(host, b"")
+
+
+def test_deleting_an_instance_does_not_scan_the_other_activations() -> None:
+    class Unscanned(dict):
+        def __iter__(self):
+            raise AssertionError("a scan for each deletion makes deleting many instances quadratic")
+
+    node = alone()
+    host = node.connect(TEMPLATE)
+    for address in (EVE, EVE._replace(name="adam")):
+        spawn(node, address)
+        node.call(address, "echo")
+        answer(host, b"1")
+    node.flush()
+    lifecycle = node.runtime._lifecycle
+    lifecycle.activations = Unscanned(lifecycle.activations)
+
+    assert node.runtime.at(node.now_ns, node.wall_ms).forget(EVE)
+    node.flush()
+
+    assert (1, False) == (node.runtime.active, EVE in lifecycle.activations)
