@@ -61,6 +61,7 @@ class Channels:
 
     def __init__(self, kernel: Kernel, instances: Instances) -> None:
         self._kernel = kernel
+        self._instances = instances
         self._hosts = instances.hosts
         self._remote_offers = instances.remote_offers
         self.durable = SubscriptionSets(kernel, "listener")
@@ -153,7 +154,7 @@ class Channels:
         """Returns the action that now gets a consumer group's messages: `group.action`, or its new name if renamed."""
         actor, action = group
         named = declared_as(actor)
-        offer = self._hosts.definition(named) or self._remote_offers.offer(named)
+        offer = self._instances.described(named)
         if offer is None or action in offer.actions:
             return action
         known = (*self.durable.of_actor(actor), *self._of_instances.of_actor(actor), *self._former.of_actor(named))

@@ -163,3 +163,12 @@ def test_retried_dead_letter_reaches_the_renamed_method(kind, is_retried_first):
         node.flush()
     assert [[("book", 0)]] == consume([host], lambda: node.advance(1_000), 4)
     assert node.runtime._scheduler.schedules.find(found.call.key) is None
+
+
+def test_node_whose_host_has_left_directs_messages_to_the_action_of_another_nodes_release():
+    node = keeping()
+    host = node.connect(methods("book", kind=Kind.UNNAMED))
+    spawn(node)
+    node.lose(host)
+    node.runtime.remote_offers_changed({"b": offers_of(methods("enter", kind=Kind.UNNAMED))})
+    assert [(INSTANCE, "enter")] == list(node.runtime._channels.subscribers(SYSTEM, TOPIC))
