@@ -81,6 +81,16 @@ def encode(value: PlainValue) -> bytes:
     return data
 
 
+def require_depth(value: PlainValue, levels: int) -> None:
+    """Checks that a value could be encoded within `levels` further lists.
+
+    Raises:
+        InvalidValue: as `encode`, if the value is a list or a dict.
+    """
+    if type(value) not in _PLAIN_SCALARS:
+        _encode(value, levels)
+
+
 def encode_all(items: Sequence[PlainValue]) -> list[bytes]:
     """Returns the canonical bytes of many plain values, with a fast path if all are scalars.
 

@@ -30,6 +30,9 @@ from crdtmesh.crdts.maps.nested import Nested
 from crdtmesh.crdts.maps.typed_maps import TypedMap
 from crdtmesh.crdts.sets.set_aw import OR_SET
 
+_LEVELS_AROUND: Final = 1
+"""A value is read within its key's list, which takes one of the nesting levels that the wire format allows."""
+
 
 class ORMultiMap(TypedMap):
     """A map from strings to sets. A binding that is added wins over every concurrent removal of it.
@@ -62,12 +65,16 @@ class ORMultiMap(TypedMap):
 
     def _update(self, store: Nested, entry: bytes, operation: Operation, mutation: Mutation) -> Delta[Nested] | None:
         if operation.name != "put":
+            if operation.name == "add_binding":
+                values.require_depth(operation.arguments[1], _LEVELS_AROUND)
             return super()._update(store, entry, operation, mutation)
         wanted = operation.arguments[1]
         if not isinstance(wanted, list | tuple):
             raise InvalidOperation(
                 f"ORMultiMap.put takes a list of values, got {shorten(wanted)}; for one value call add_binding"
             )
+        for value in wanted:
+            values.require_depth(value, _LEVELS_AROUND)
         bindings: KeyedDots = store.keys.get(entry, KeyedDots())
         return _replaced(entry, bindings, {values.encode(value) for value in wanted}, mutation)
 

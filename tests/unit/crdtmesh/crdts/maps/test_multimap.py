@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from crdtmesh.crdts import OR_MULTI_MAP, InvalidOperation, InvalidValue, Operation, ReplicaTable, State
+from crdtmesh.crdts.core.values import VALUE_DEPTH_MAX
 from crdtmesh.crdts.maps.nested import Nested
+from crdtmesh.wire.values import plain_from_value, value_from_plain
 
 
 def pair(*held: object) -> tuple[State[Nested], State[Nested]]:
@@ -95,3 +97,15 @@ def test_wrong_use_says_what_to_call_and_takes_no_dot() -> None:
     with pytest.raises(InvalidOperation, match="did you mean 'add_binding'"):
         a.apply(Operation("add_bindings", ("k", "x")))
     assert known == a.context
+
+
+def test_value_that_is_too_deep_to_be_read_in_its_list_is_refused() -> None:
+    a, _ = pair()
+    deepest: object = 1
+    for _ in range(VALUE_DEPTH_MAX - 1):
+        deepest = (deepest,)
+    a.apply(Operation("add_binding", ("k", deepest)))
+    for operation in (Operation("add_binding", ("k", (deepest,))), Operation("put", ("k", [(deepest,)]))):
+        with pytest.raises(InvalidValue, match="nested deeper"):
+            a.apply(operation)
+    assert ("ORMultiMap", {"k": (deepest,)}) == plain_from_value(value_from_plain("ORMultiMap", a.value))
