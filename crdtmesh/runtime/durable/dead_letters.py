@@ -8,6 +8,8 @@ under its operation id.
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, JOB_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import LimitExceeded
@@ -16,6 +18,8 @@ from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.durable_calls import call_key_of, dead_letter_key_of
 from crdtmesh.replication.state.entry_sizes import length_of
 from crdtmesh.replication.update import Part, Update
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.definition import NAME_SIZE_BYTES_MAX
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall, schedule_in
 
@@ -30,6 +34,8 @@ _REASON_CHARS_MAX: Final = 1_024
 
 # Appended to the reason of a dead letter that is stored without its argument.
 _TOO_LARGE: Final = " (its arguments were too large to store)"
+
+_ID_METADATA: Final = (CALL_ID_METADATA, JOB_METADATA, OPERATION_METADATA)
 
 _CLEAR: Final = (Operation("clear"),)
 
@@ -103,7 +109,7 @@ class DeadLetters:
     def add(self, call: ScheduledCall, reason: str, others: Sequence[Part] = (), *, wall_ms: int) -> None:
         """Replaces a task with its dead letter. The oldest dead letters are dropped if a limit is reached.
 
-        If the task's argument is too large for a dead letter, the argument is left out.
+        If the task's argument is too large for a dead letter, the argument is left out; see `_shortened`.
 
         Args:
             others: further changes in the same shard. They are written atomically with the dead letter, and expire with
@@ -117,8 +123,7 @@ class DeadLetters:
         try:
             self._write(call, reason[:_REASON_CHARS_MAX], others, wall_ms)
         except (CrdtError, LimitExceeded):
-            shortened = call._replace(type_url="", payload=b"")
-            self._write(shortened, reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, wall_ms)
+            self._write(_shortened(call), reason[:_REASON_CHARS_MAX] + _TOO_LARGE, others, wall_ms)
 
     def _write(self, call: ScheduledCall, reason: str, others: Sequence[Part], wall_ms: int) -> None:
         noted = [Operation("set", ([call.value, wall_ms, reason],))]
@@ -142,3 +147,18 @@ class DeadLetters:
         """
         self._replica.update(key, _CLEAR, ticket=None, wall_ms=wall_ms)
         self.changed(key)
+
+
+def _shortened(call: ScheduledCall) -> ScheduledCall:
+    """Returns a task with only what identifies it, which always fits a dead letter.
+
+    The names are truncated too, because an outbox call is stored before its target is checked.
+    """
+    ids = {name: text[:NAME_SIZE_BYTES_MAX] for name, text in call.metadata.items() if name in _ID_METADATA}
+    actor, caller = _truncated(call.actor), None if call.caller is None else _truncated(call.caller)
+    action = call.action[:NAME_SIZE_BYTES_MAX]
+    return call._replace(actor=actor, action=action, type_url="", payload=b"", metadata=ids, caller=caller)
+
+
+def _truncated(address: ActorAddress) -> ActorAddress:
+    return ActorAddress(*[name[:NAME_SIZE_BYTES_MAX] for name in address])

@@ -2,13 +2,14 @@
 
 import pytest
 
-from crdtmesh.common.call_metadata import FAILURE_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, FAILURE_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.crdts.core.values import VALUE_SIZE_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable import dead_letters
 from crdtmesh.runtime.durable.dead_letters import RETENTION_MS
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping, listening, publish
@@ -47,6 +48,18 @@ def test_failed_call_of_a_client_becomes_a_dead_letter_too() -> None:
     host.run_all()
     (found,) = node.runtime.dead_letters
     assert b"later" == found.call.payload
+
+
+def test_failed_call_whose_metadata_fills_a_value_becomes_a_dead_letter_under_its_id() -> None:
+    node = Node()
+    host = node.connect()
+    metadata = {"document": "x" * (VALUE_SIZE_BYTES_MAX - 130), CALL_ID_METADATA: "c1"}
+    node.reply(node.call(ECHO, "fail", extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms + 100)))
+    node.advance(100)
+    node.runtime.host_answered(host.id, (), [(one(host).number, "it broke " * 50, ErrorCode.HANDLER_ERROR)])
+    node.advance(1)
+    (found,) = node.runtime.dead_letters
+    assert (True, "c1") == (found.lacks_argument, found.call.call_id)
 
 
 def test_retry_policy_applies_if_the_remote_host_leaves_before_its_failure_arrives() -> None:
