@@ -2,6 +2,8 @@
 
 import asyncio
 import contextvars
+import sys
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -50,6 +52,14 @@ class Feed:
         for number in range(3):
             numbers.append(number)
             yield numbers
+
+    @action
+    async def exiting(self, ctx: Context):
+        yield sys.exit("usage: feed")
+
+    @action
+    async def exiting_reader(self, ctx: Context, requests: AsyncIterator[int]):
+        sys.exit("usage: feed")
 
     @action
     async def hanging(self, ctx: Context):
@@ -125,3 +135,10 @@ async def test_cancelled_step_is_answered_after_its_handler_has_ended(state):
     reader.turns.accept(pb.TurnBatch(cancelled=[1]))
 
     assert ("the caller stopped waiting", ["cleaned up"]) == (await turn, log)
+
+
+@pytest.mark.parametrize("name", ["exiting", "exiting_reader"])
+async def test_sys_exit_in_a_streaming_handler_fails_only_its_call(name):
+    (message,) = await Reader(None, name).read_all()
+
+    assert "SystemExit" in message
