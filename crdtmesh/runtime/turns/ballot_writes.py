@@ -15,7 +15,7 @@ from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, companion_parts
 from crdtmesh.runtime.state.history.archiving import ArchiveProgress
-from crdtmesh.runtime.state.history.offsets import OffsetProgress
+from crdtmesh.runtime.state.history.offsets import OffsetProgress, generation_of, with_generation_after
 from crdtmesh.runtime.state.history.rows import RowProgress
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -53,7 +53,7 @@ def write_state(  # noqa: PLR0913 - options by name
         CrdtError, ReplicationError: nothing was changed.
     """
     assert activation.key is not None
-    written = activation.claim.stamp
+    written, had_offsets = activation.claim.stamp, bool(lineage.places)
     companions: list[Part] = []
     if activation.claim.has_ballot:
         written = stamp(activation.claim.ballot_bytes, activation.claim.write_count)
@@ -84,8 +84,7 @@ def write_state(  # noqa: PLR0913 - options by name
             lineage = lineage.with_events(events)
         companions += copied
     if lineage.places:
-        activation.offsets = activation.offsets or OffsetProgress()
-        places, copied_offsets = activation.offsets.step(activation.key, lineage.places)
+        places, copied_offsets = _step_offsets(activation, lineage.places, is_first=not had_offsets)
         lineage = lineage._replace(places=places)
         companions += copied_offsets
     if lineage.rows is not None and activation.claim.has_ballot:
@@ -114,6 +113,19 @@ def write_state(  # noqa: PLR0913 - options by name
     activation.wrote(written, version)
     activation.latest = None if activation.view is None else (version, state, lineage)
     return result.event
+
+
+def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> tuple[bytes, Sequence[Part]]:
+    """Prepares a projection's offsets for a write (`OffsetProgress.step`). `is_first`: the replaced state had none."""
+    assert activation.key is not None
+    progress = activation.offsets
+    if is_first and progress is not None:
+        # If the state has expired while this activation kept its ballot, the ballot's counter is already the generation
+        # of the expired offsets.
+        places = with_generation_after(places, progress.life)
+    if progress is None or progress.life != generation_of(places):
+        progress = activation.offsets = OffsetProgress(generation_of(places))
+    return progress.step(activation.key, places)
 
 
 def _undo_steps(activation: Activation) -> None:

@@ -177,7 +177,9 @@ def record_row(
     if table is None or not (activation.claim.has_ballot and has_new_format(kernel)):
         return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
     if log is None:
-        log = RowLog(activation.claim.ballot.counter, table.key_field, 0, before[:2] != definition.initial[:2])
+        # If the state has expired while this activation kept its ballot, the ballot's counter is the old table's epoch.
+        epoch = max(activation.claim.ballot.counter, 0 if activation.rows is None else activation.rows.epoch + 1)
+        log = RowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
     elif log.key_field != table.key_field:
         log = log._replace(is_partial=True)
     log = upserted(kernel.replica, key, log, table, (after.type_url, after.data), history_time_ms(kernel))

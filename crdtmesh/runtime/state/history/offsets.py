@@ -136,6 +136,12 @@ def generation_of(places: bytes) -> int:
     return int(_HEAD.unpack_from(places)[0]) if places else 0
 
 
+def with_generation_after(places: bytes, earlier: int) -> bytes:
+    """Returns a projection's first embedded offsets with a generation that exceeds that of its earlier offsets."""
+    life, left_out = _HEAD.unpack_from(places)
+    return _HEAD.pack(max(life, earlier + 1), left_out) + places[_HEAD.size :]
+
+
 def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
     """Returns all offsets of a projection, by (hash of the followed actor and handler, generation of its history).
 
@@ -180,14 +186,16 @@ class OffsetProgress:
     An embedded offset is called a *note*. Notes are numbered in the order of their latest update.
 
     Attributes:
+        life: the generation of the offsets.
         confirmed: notes up to this number are in a value that a majority has confirmed.
         kept: notes up to this number are in entries of their own at a majority.
         latest: the note numbers that the activation's latest write covers.
     """
 
-    __slots__ = ("_copied", "_previous", "_tried", "confirmed", "kept", "latest")
+    __slots__ = ("_copied", "_previous", "_tried", "confirmed", "kept", "latest", "life")
 
-    def __init__(self) -> None:
+    def __init__(self, life: int) -> None:
+        self.life = life
         self.confirmed = self.kept = self._copied = self._tried = 0
         self.latest = self._previous = UnconfirmedOffsets(self, 0, 0)
 
