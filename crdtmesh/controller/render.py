@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -26,6 +27,8 @@ FILE_BYTES_MAX: Final = 4 << 20
 # YAML aliases can make a small file expand without bound.
 VALUES_MAX: Final = 1_000_000
 
+_TAG: Final = "tag:yaml.org,2002:"
+
 
 class Rendered(NamedTuple):
     """The objects, and notes for the user about what has no effect or is left to do."""
@@ -35,15 +38,44 @@ class Rendered(NamedTuple):
 
 
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no types
-    """Reads timestamps as strings, as Kubernetes does."""
+    """Reads timestamps, base-60 numbers such as `12:30`, and `=` as strings, as Kubernetes does.
+
+    A Secret's `stringData` is read as it is written, so that the password `007` does not become `7`.
+    """
+
+    def resolve(self, kind: type, value: str, implicit: object) -> str:
+        tag = str(super().resolve(kind, value, implicit))
+        name = tag.removeprefix(_TAG)
+        return f"{_TAG}str" if name in ("timestamp", "value") or (name in ("int", "float") and ":" in value) else tag
+
+    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> object:
+        for key, entries in node.value if isinstance(node, yaml.MappingNode) else ():
+            if key.value == "stringData" and isinstance(entries, yaml.MappingNode):
+                entries.value = [(name, _as_written(value)) for name, value in entries.value]
+        return super().construct_mapping(node, deep)
 
 
-_Loader.add_constructor("tag:yaml.org,2002:timestamp", yaml.SafeLoader.construct_yaml_str)
+def _as_written(node: yaml.Node) -> yaml.Node:
+    is_converted = node.tag.removeprefix(_TAG) in ("int", "float", "bool")
+    return yaml.ScalarNode(f"{_TAG}str", node.value) if is_converted and isinstance(node, yaml.ScalarNode) else node
+
+
+_Loader.add_constructor(f"{_TAG}timestamp", yaml.SafeLoader.construct_yaml_str)
 
 
 class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
     def ignore_aliases(self, data: object) -> bool:
         return True
+
+
+# PyYAML quotes a string if a resolver matches it. These resolvers add the booleans and numbers that only the YAML
+# parser of Kubernetes knows, such as `y`, `1e3` and `0o17`.
+_Dumper.add_implicit_resolver(f"{_TAG}bool", re.compile(r"[yYnN]$"), list("yYnN"))
+_Dumper.add_implicit_resolver(
+    f"{_TAG}float",
+    re.compile(r"[-+]?(0[bBoOxX][0-9a-fA-F_]+|[0-9_]*\.?[0-9_]*([eE][-+]?[0-9_]+)?)$"),
+    list("-+.0123456789"),
+)
 
 
 def read_documents(data: bytes) -> list[Json]:
@@ -91,7 +123,7 @@ def render(documents: Sequence[Json], *, node_image: str, secrets: Path | None =
         IdentityError: a file in the folder cannot be read or written.
     """
     systems: dict[str, ActorSystem] = {}
-    hosts: dict[str, ActorHost] = {}
+    hosts: dict[tuple[str, str], ActorHost] = {}
     notes: list[str] = []
     for document in documents:
         kind, subject = document.get("kind"), _subject(document)
@@ -107,7 +139,7 @@ def render(documents: Sequence[Json], *, node_image: str, secrets: Path | None =
                 notes += [f"{subject}: ignored: {each}" for each in system.ignored]
             elif kind == "ActorHost":
                 host = read_host(document)
-                hosts[host.name] = host
+                hosts[host.system, host.name] = host
                 notes += [f"{subject}: ignored: {each}" for each in host.ignored]
             else:
                 read_activator(document)

@@ -89,3 +89,35 @@ def test_secrets_are_the_same_at_each_run_and_never_include_the_authoritys_key(t
     secrets = [each["metadata"]["name"] for each in json.loads(first)["items"] if each["kind"] == "Secret"]
     assert ["spawn-system-client", "spawn-system-store", "shop-node-identity"] == secrets
     assert "authority.key" not in first
+
+
+@pytest.mark.parametrize("value", ["y", "N", "1e3", "0o17", "08", "-.5", "1_0e3"])
+def test_text_that_kubectl_would_read_as_a_boolean_or_number_is_quoted(value: str) -> None:
+    given = SHOP.replace("1.4}", f'1.4, env: [{{name: MODE, value: "{value}"}}]}}')
+
+    assert f"value: '{value}'\n" in render(given).stdout
+
+
+@pytest.mark.parametrize("value", ["12:30", "1:30.5", "="])
+def test_plain_text_that_kubectl_reads_as_a_string_stays_a_string(value: str) -> None:
+    plain, quoted = (SHOP.replace("1.4}", f"1.4, env: [{{name: AT, value: {q}{value}{q} }}]}}") for q in ("", "'"))
+
+    assert by_kind(render(quoted)) == by_kind(render(plain))
+
+
+def test_hosts_of_the_same_name_in_two_systems_are_both_rendered() -> None:
+    named = "{name: shop, annotations: {spawn-eigr.io/actor-system: %s}}"
+    given = "---\n".join(SHOP.replace("{name: shop}", named % system) for system in ("staging", "live"))
+    found = yaml.safe_load_all(render(given).stdout)
+
+    assert ["staging", "live"] == [each["metadata"]["namespace"] for each in found if each["kind"] == "StatefulSet"]
+
+
+@pytest.mark.parametrize("password", ["007", "1.10", "yes"])
+def test_password_that_looks_like_a_number_or_boolean_is_kept_as_written(tmp_path: Path, password: str) -> None:
+    store = {"statestore": {"type": "Postgres", "credentialsSecretRef": "db"}}
+    given = yaml.safe_dump_all([host(), resource("ActorSystem", "spawn-system", store)])
+    given += "---\n{kind: Secret, metadata: {name: db}, stringData: {host: db, username: shop, password: %s}}"
+    plain, quoted = (render(given % text, "--secrets", str(tmp_path)) for text in (password, f"'{password}'"))
+
+    assert (0, quoted.stdout) == (plain.exit_code, plain.stdout)
