@@ -101,6 +101,13 @@ class Binding:
         kind = taken if self.body in ("", "*") else taken.fields_by_name[self.body].message_type
         return bool(self.body) and kind is not None and kind.full_name == _HTTP_BODY
 
+    def gives_bytes(self, type_url: str) -> bool:
+        """Whether the response body for an answer of this type is the raw content of an `HttpBody` rather than JSON."""
+        given = self.method.output_type
+        field = given.fields_by_name.get(self.response_body)
+        kind = given if field is None else field.message_type
+        return kind is not None and kind.full_name == _HTTP_BODY and type_url.rpartition("/")[2] == given.full_name
+
 
 class RouteMatch(NamedTuple):
     """The binding that matches a request, and the values of the fields in its path."""
@@ -287,10 +294,9 @@ class Transcoding:
 
     def _body(self, binding: Binding, type_url: str, value: bytes) -> HttpBody | None:
         """The content of an answer that is an `HttpBody`, or whose `response_body` is one; None for other answers."""
-        kind, field = binding.method.output_type, binding.method.output_type.fields_by_name.get(binding.response_body)
-        named = field.message_type if field is not None else kind
-        if named is None or named.full_name != _HTTP_BODY or type_url.rpartition("/")[2] != kind.full_name:
+        if not binding.gives_bytes(type_url):
             return None
+        kind, field = binding.method.output_type, binding.method.output_type.fields_by_name.get(binding.response_body)
         try:
             answer: Any = GetMessageClass(kind).FromString(value)
         except DecodeError as error:

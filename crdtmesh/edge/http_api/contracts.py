@@ -34,6 +34,7 @@ from crdtmesh.wire.payloads import is_nothing
 _JSON: Final = (("Content-Type", JSON_TYPE),)
 _LINES: Final = "application/x-ndjson"
 _EVENTS: Final = "text/event-stream"
+_RAW: Final = ""  # the format of a stream whose chunks are sent unchanged, whatever their content type
 # Up to this size, converting an answer is faster than passing it to a thread.
 _SIZE_AT_ONCE_BYTES_MAX: Final = 16 * 1024
 # A web page that an actor returns has the node's own origin, and may contain untrusted text. The sandbox lets its
@@ -105,12 +106,15 @@ async def _written(transcoding: Transcoding, binding: Binding, answer: Answer) -
     Raises:
         Unreadable: the answer is not of the type that it names, or too large.
     """
-    type_url, value, _ = answer
-    if is_nothing(type_url):
-        type_url, value = binding.method.output_type.full_name, b""
+    type_url, value = _type_of(binding, answer), b"" if is_nothing(answer.type_url) else answer.value
     if len(value) <= _SIZE_AT_ONCE_BYTES_MAX:
         return transcoding.write(binding, type_url, value)
     return await asyncio.to_thread(transcoding.write, binding, type_url, value)
+
+
+def _type_of(binding: Binding, answer: Answer) -> str:
+    """Returns the type of an answer. An answer without a value is the empty message of the method's output type."""
+    return binding.method.output_type.full_name if is_nothing(answer.type_url) else answer.type_url
 
 
 def _fields(content_type: str) -> Fields:
@@ -183,9 +187,10 @@ async def _serve_stream(
     except Unreadable as error:
         await found.aclose()
         return _failed(_unreadable(error))
-    if start is not None and start.content_type != JSON_TYPE:
-        form = start.content_type
-    fields = (*_fields(form), *call.headers.items())
+    content_type = form
+    if first is not None and start is not None and binding.gives_bytes(_type_of(binding, first)):
+        form, content_type = _RAW, start.content_type
+    fields = (*_fields(content_type), *call.headers.items())
     return Reply(200, fields, b"", _pieces(contracts.transcoding, binding, form, start, found, call))
 
 
