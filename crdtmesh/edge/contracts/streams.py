@@ -21,13 +21,18 @@ from typing import Final, Protocol
 from google.protobuf.message import Message
 
 from crdtmesh.edge.contracts.contract_call import Answer, ContractCall
-from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.wire.payloads import is_nothing
 
 AHEAD_MAX: Final = 16
 # More responses are prefetched while they arrive within this time. A slower response probably waited for an event, and
 # prefetching more would then only fill the actor's mailbox.
 QUICK_S: Final = 0.01
+
+# After these failures of a step, no host has the stream's generator. After any other, it must still be closed.
+_ENDED_AT_HOST: Final = frozenset(
+    {ErrorCode.HANDLER_ERROR, ErrorCode.HOST_LOST, ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.UNKNOWN_ACTION}
+)
 
 _closing: Final[set[asyncio.Future[Answer]]] = set()
 
@@ -160,7 +165,7 @@ async def _answers(
             is_first = False
             item = call.item(answer)
             if item is None:
-                is_open = False
+                is_open = answer.failure is not None and answer.failure.code not in _ENDED_AT_HOST
                 yield _later(answer)
                 return
     finally:

@@ -14,7 +14,9 @@ import asyncio
 import logging
 from typing import Final
 
-from crdtmesh.edge.adapters.invocations import address_from
+import grpc.aio
+
+from crdtmesh.edge.adapters.invocations import invocation_from
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.grpc_api.failures import Failed
 from crdtmesh.edge.spawn_api import SpawnApi
@@ -54,17 +56,16 @@ class AnswerWatches:
             message = "a watch waits for its answers; leave out async, scheduled_to"
             raise Failed(ErrorCode.INVALID_REQUEST, message)
         on_open, on_cancel = (_taken(request, name) for name in (ON_OPEN_METADATA, ON_CANCEL_METADATA))
-        actor = self._engine.runtime.instances.resolve(
-            address_from(request.actor.id, request.system.name or self._system)
-        )
+        instances, asked = self._engine.runtime.instances, invocation_from(request, system=self._system, wall_ms=0)
+        actor = instances.resolve(instances.spawned(asked.actor, asked.templates))
         selection = Selection(system=actor.system, key=state_key(actor), prefix="", type_name="")
         stream = self._engine.watches.open(selection, interval_ns=INTERVAL_MS * _MS_NS, token="")
         try:
             if on_open:
                 await self._answer(_calling(request, on_open), context)
             await self._serve(stream, request, context)
-        except asyncio.CancelledError:
-            # gRPC cancels the call when its client disconnects.
+        except (asyncio.CancelledError, grpc.aio.InternalError):
+            # gRPC cancels the call when its client disconnects, but a write in progress may fail first.
             if on_cancel:
                 self._begin_last_call(_calling(request, on_cancel))
             raise

@@ -71,7 +71,7 @@ class HostStream:
             first = await anext(aiter(requests), None)
             if first is None:
                 return
-            host = await self._register(first)
+            host = self._register(first)
         except MalformedBatch as error:
             await self._refuse(error)
             return
@@ -81,6 +81,9 @@ class HostStream:
             await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             return
         try:
+            self._schemas.tell(first.register.actor_system.name, first.schemas)
+            run = self._engine.replica.replica_id.hex()
+            await self._context.write(actors_pb2.TurnBatch(registered=accepted(), node=run))
             async with companion(self._pump.run()), companion(self._announce_shutdown()):
                 if (pause := self._take(host, first)) is not None:
                     await pause
@@ -152,13 +155,10 @@ class HostStream:
         self._engine.client_rejected("malformed_batch", str(error))
         await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
 
-    async def _register(self, first: actors_pb2.HostBatch) -> HostId:
+    def _register(self, first: actors_pb2.HostBatch) -> HostId:
         if not first.HasField("register"):
             raise RegistrationRefused("the first message of a host must carry `register`")
         host = self._host = self._engine.open_host(self, definitions_from(first.register))
-        self._schemas.tell(first.register.actor_system.name, first.schemas)
-        run = self._engine.replica.replica_id.hex()
-        await self._context.write(actors_pb2.TurnBatch(registered=accepted(), node=run))
         return host
 
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:

@@ -89,8 +89,8 @@ class _UnaryStream:
         self._states = None if open_states is None else open_states(self._send)
 
     async def run(self, requests: AsyncIterator[pb.UnaryCalls]) -> None:
-        await self._context.write(pb.UnaryAnswers(takes_columns=True))
         try:
+            await self._context.write(pb.UnaryAnswers(takes_columns=True))
             async with companion(self._pump.run()) as writer:
                 await each(requests, self._take)
                 await self._settled(0)

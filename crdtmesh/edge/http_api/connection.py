@@ -182,6 +182,10 @@ class Connection(asyncio.Protocol):
                         await self._room
         except ConnectionError:
             return False
+        except Exception:
+            # The head has been sent, so only an unterminated body can tell the client about a bug in the node.
+            logs.event(_LOG, logging.ERROR, "http.failed", exc_info=True)
+            return False
         self._transport.write(b"0\r\n\r\n")
         return True
 

@@ -69,6 +69,20 @@ async def test_failure_after_responses_has_an_unknown_outcome() -> None:
     assert Outcome.NOT_APPLIED is first.failure.outcome
 
 
+async def test_stream_is_closed_if_the_node_fails_one_of_its_steps() -> None:
+    actor = Actor(1_000)
+
+    async def ask(stream: str, request: Message | None = None, /) -> Answer:
+        if stream.startswith("next:"):
+            return Answer(failure=CallFailure(0, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, "the deadline has passed"))
+        return await actor.ask(stream, request)
+
+    assert [False, True] == [each.failure is not None async for each in answered(ask)]
+    await asyncio.sleep(0)
+
+    assert ["open", "close"] == actor.asked
+
+
 async def test_an_actor_that_answers_once_is_called_once() -> None:
     calls = []
 

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.edge.grpc_api.host_stream import HostStream, _done
@@ -68,3 +73,13 @@ def test_states_reach_their_actors_if_the_numbering_restarts_between_two_batches
         names |= {each.handle: each.actor.name for each in batch.bindings if each.HasField("actor")}
         receivers += [names[state.actor] for state in batch.states] + [names[actor] for actor in batch.actor]
     assert ["new", "0", "new"] == receivers
+
+
+async def test_host_that_disconnects_while_its_registration_is_acknowledged_is_closed() -> None:
+    async def requests() -> AsyncIterator[actors_pb2.HostBatch]:
+        yield actors_pb2.HostBatch(register=protocol_pb2.RegistrationRequest())
+
+    engine = Mock(replica=Mock(replica_id=bytes(16)))
+    with pytest.raises(asyncio.CancelledError):
+        await HostStream(engine, Mock(write=AsyncMock(side_effect=asyncio.CancelledError))).run(requests())
+    engine.close_host.assert_called_once_with(engine.open_host.return_value)

@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 import grpc.aio
@@ -274,3 +275,11 @@ async def test_a_stream_that_is_closed_as_soon_as_it_is_open_leaves_no_connectio
     with pytest.raises(asyncio.CancelledError):
         await asyncio.wait_for(stream._stream.read(), 5)
     assert stream._writer is None or stream._writer.cancelling()
+
+
+async def test_client_that_disconnects_before_the_first_message_leaves_no_caller_behind() -> None:
+    context = Mock(invocation_metadata=tuple, write=AsyncMock(side_effect=asyncio.CancelledError))
+    states = Mock()
+    with pytest.raises(asyncio.CancelledError):
+        await _UnaryStream(Mock(), context, lambda _: states).run(Mock())
+    states.close.assert_called_once_with()

@@ -233,6 +233,23 @@ async def test_internal_error_is_reported(caplog: pytest.LogCaptureFixture) -> N
     assert "http.failed" in caplog.text
 
 
+async def test_internal_error_in_a_stream_ends_its_connection(caplog: pytest.LogCaptureFixture) -> None:
+    link = Link()
+
+    async def pieces() -> AsyncGenerator[bytes, None]:
+        yield b"1"
+        raise LookupError
+
+    async def answer(_: Request) -> Reply:
+        return Reply(200, (), b"", pieces())
+
+    link.server.answer = answer
+
+    assert [b"", b"1\r\n1\r\n"] == await link.send(post(b"a"))
+    assert link.transport.is_closed
+    assert "http.failed" in caplog.text
+
+
 async def test_stream_that_is_never_read_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connections, "GONE_AFTER_S", 2)
     has_ended = asyncio.Event()
