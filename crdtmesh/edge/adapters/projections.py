@@ -11,6 +11,7 @@ from typing import Final
 
 from crdtmesh.common.levels import LevelKind
 from crdtmesh.runtime.definition import ActorDefinition, Follow, Kind, StateKind
+from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.wire.gen.spawn.actors.actor_pb2 import ActorSettings, EventsRetentionStrategy
 
 DAY_MS: Final = 24 * 3_600_000
@@ -20,14 +21,21 @@ _FOREVER_MS: Final = 100 * 366 * DAY_MS
 
 
 def projected(definition: ActorDefinition, settings: ActorSettings) -> ActorDefinition:
-    """Returns the definition as a projection or as a source if Spawn's settings make it one, or else unchanged."""
+    """Returns the definition as a projection or as a source if Spawn's settings make it one, or else unchanged.
+
+    Raises:
+        RegistrationRefused: the start time of a source is out of range.
+    """
     projection = settings.projection_settings
     if definition.kind is Kind.PROJECTION and projection.subjects:
         routes: dict[str, dict[str, str]] = {}
         since_ms: dict[str, int] = {}
         for subject in projection.subjects:
             routes.setdefault(subject.actor, {}).setdefault(subject.source_action, subject.action)
-            at_ms = subject.start_time.ToMilliseconds()
+            try:
+                at_ms = subject.start_time.ToMilliseconds()
+            except ValueError as error:
+                raise RegistrationRefused(f"actor {definition.address.name!r:.64}: start_time: {error}") from None
             since_ms[subject.actor] = min(at_ms, since_ms.get(subject.actor, at_ms))
         follows = [
             Follow("", source, from_start=True, routes=tuple(actions.items()), since_ms=since_ms[source])

@@ -25,6 +25,9 @@ TOKEN_TRAILER: Final = "crdtmesh-token"  # noqa: S105 - a session token is not a
 STATUS_SIZE_BYTES_MAX: Final = 4_096
 """The limit of an encoded status message: half of the header size that a client accepts."""
 
+# The control characters that valid JSON may contain, and that a header may not, with their equivalents in JSON.
+_PRINTABLE: Final = str.maketrans({"\t": " ", "\n": " ", "\r": " ", "\x7f": "\\u007f"})
+
 STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
     ErrorCode.UNKNOWN_ACTOR: grpc.StatusCode.NOT_FOUND,
     ErrorCode.UNKNOWN_ACTION: grpc.StatusCode.NOT_FOUND,
@@ -47,7 +50,7 @@ STATUS: Final[Mapping[ErrorCode, grpc.StatusCode]] = {
 def trailers(code: ErrorCode, outcome: Outcome, refusal: str = "") -> tuple[tuple[str, str], ...]:
     """Returns the trailers with the error code, the outcome and, if there is one, the action's refusal."""
     found = ((ERROR_TRAILER, code.name.lower()), (OUTCOME_TRAILER, outcome.name.lower()))
-    return (*found, (REFUSAL_TRAILER, refusal)) if refusal else found
+    return (*found, (REFUSAL_TRAILER, refusal.translate(_PRINTABLE).strip())) if refusal else found
 
 
 def failure_to_proto(failure: CallFailure) -> actors_pb2.CallFailure:

@@ -66,8 +66,7 @@ async def _upcast(
     engine: Engine, pending: PendingCalls, actor: ActorAddress, response: actors_pb2.HistoryResponse, timeout_ms: int
 ) -> None:
     """Asks the actor's host to upcast events of older class versions. Without a host they are left as stored."""
-    instances = engine.runtime.instances
-    offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
+    offer = engine.runtime.instances.described(actor)
     if offer is None or UPCAST_ACTION not in offer.actions:
         return
     events = {event.place: event for event in response.events if event.name}

@@ -22,8 +22,8 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_list import ListedCall, Selection
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
-from crdtmesh.runtime.errors import ErrorCode
-from crdtmesh.runtime.messages import STATE_CHANGED, CallerId
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import STATE_CHANGED, CallerId, CallFailure
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.wire.gen.crdtmesh.v1 import kept_calls_pb2
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
@@ -133,15 +133,19 @@ class KeptCallsServicer:
         # The changes run together, so that they share commits. An id that is given twice is found only the first time.
         names = list(dict.fromkeys(request.ids))
         asked = [self._pending.ask(partial(_changing, command, name)) for name in names]
-        found = {
-            name: done(reply)[0] == STATE_CHANGED
-            for name, reply in zip(names, await asyncio.gather(*asked), strict=True)
-        }
+        replies = await asyncio.gather(*asked)
+        if any(map(_may_have_changed, replies)):  # a failure is then reported for a request that had an effect
+            replies = [r._replace(outcome=Outcome.UNKNOWN) if isinstance(r, CallFailure) else r for r in replies]
+        found = {name: done(reply)[0] == STATE_CHANGED for name, reply in zip(names, replies, strict=True)}
         response.found.extend(found.pop(name, False) for name in request.ids)
         return response
 
     async def _ask(self, command: Callable[[CallCommands, CallerId, int], None]) -> Reply:
         return done(await self._pending.ask(command))
+
+
+def _may_have_changed(reply: Reply | CallFailure) -> bool:
+    return reply.outcome is Outcome.UNKNOWN if isinstance(reply, CallFailure) else reply[0] == STATE_CHANGED
 
 
 def _changing(command: _Change, name: str, calls: CallCommands, caller: CallerId, call: int) -> None:

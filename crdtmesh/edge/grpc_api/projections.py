@@ -85,8 +85,7 @@ async def _require_working_upcasters(
     engine: Engine, pending: PendingCalls, actor: ActorAddress, followings: Sequence[ProjectionSource]
 ) -> None:
     """Tests the projection's `upcast=` functions on all stored events, because the following reset cannot be undone."""
-    instances = engine.runtime.instances
-    offer = instances.hosts.definition(actor) or instances.remote_offers.offer(actor)
+    offer = engine.runtime.instances.described(actor)
     if offer is None or CHECK_EVENTS_ACTION not in offer.actions:
         return
     async for batch in _batches(engine, followings):

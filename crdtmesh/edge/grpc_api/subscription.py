@@ -13,8 +13,8 @@ from crdtmesh.runtime.messages import NOOP_URL, ChannelMessage
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
-# The limits of a subscriber's backlog: one second of a busy topic, and the size of the largest message. Further
-# messages are dropped and counted, because a publisher must not wait for a subscriber.
+# The limits of a subscriber's backlog: one second of a busy topic. Further messages are dropped and counted,
+# because a publisher must not wait for a subscriber. An empty backlog accepts a message of any size.
 QUEUED_MAX: Final = 1_024
 QUEUED_BYTES_MAX: Final = 4 << 20
 
@@ -36,7 +36,7 @@ class Subscription:
     def deliver_message(self, message: ChannelMessage) -> None:
         """Queues a message, or drops it if the queue is full."""
         size = len(message.payload)
-        if len(self._waiting) >= QUEUED_MAX or self._bytes + size > QUEUED_BYTES_MAX:
+        if len(self._waiting) >= QUEUED_MAX or (self._waiting and self._bytes + size > QUEUED_BYTES_MAX):
             self.lagged += 1
             return
         self._bytes += size

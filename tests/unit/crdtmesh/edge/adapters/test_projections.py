@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.edge.adapters.projections import DAY_MS
 from crdtmesh.edge.adapters.registration import definitions_from
 from crdtmesh.edge.contracts.actor_options import with_options
 from crdtmesh.edge.contracts.proto_files import read_protos
 from crdtmesh.edge.contracts.transcoding import Transcoding
 from crdtmesh.runtime.definition import Follow, Kind, StateKind, check_definitions
+from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 
 CONTRACT = """
@@ -77,3 +80,11 @@ def test_projection_without_sources_is_a_plain_actor() -> None:
     check_definitions(found)
     assert ["Cart", "Sales", "Till"] == [definition.address.name for definition in found]
     assert [0, 0, 0] == [definition.history_ms for definition in found]
+
+
+def test_start_time_in_milliseconds_instead_of_seconds_is_refused() -> None:
+    request = registered()
+    subject = request.actor_system.registry.actors["Sales"].settings.projection_settings.subjects.add(actor="Cart")
+    subject.start_time.seconds = 1_800_000_000_000
+    with pytest.raises(RegistrationRefused, match="actor 'Sales': start_time"):
+        definitions_from(request)
