@@ -30,7 +30,7 @@ from crdtmesh.runtime.messages import (
     ReplyColumns,
 )
 from crdtmesh.runtime.refusals import for_caller
-from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts
+from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 # A number that no call has. A failure with this id tells the client to move to another node.
@@ -146,6 +146,12 @@ class CallStream:
             columns.payloads += more.payloads
             columns.failures += more.failures
         failures = [failure_to_proto(for_caller(failure)) for failure in columns.failures]
+        if len(failures) > 1:
+            # The last group of failures is sent with the first results.
+            *before, last = cuts_by_size([failure.ByteSize() for failure in failures])
+            for cut in before:
+                yield actors_pb2.ReplyBatch(failures=failures[cut])
+            failures = failures[last]
         for cut in cuts(columns.payloads):
             urls = columns.type_urls[cut]
             if STATE_REPEATED in urls:

@@ -111,6 +111,7 @@ class _End(asyncio.Protocol):
 
     transport: asyncio.Transport
     other: _End
+    has_eof = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
@@ -127,7 +128,9 @@ class _End(asyncio.Protocol):
     def eof_received(self) -> bool:
         with contextlib.suppress(OSError, RuntimeError):  # the other connection is closing too
             self.other.transport.write_eof()
-        return True
+        self.has_eof = True
+        # False closes this connection, and `connection_lost` then closes the other. No later event would.
+        return not self.other.has_eof
 
     def connection_lost(self, error: Exception | None) -> None:
         self.other.transport.close()

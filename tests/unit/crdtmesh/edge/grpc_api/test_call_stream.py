@@ -10,7 +10,8 @@ from unittest.mock import Mock
 from crdtmesh.edge.access import Access
 from crdtmesh.edge.grpc_api.call_stream import CallStream
 from crdtmesh.identity.tokens import TokenEntry, hash_of, token_text
-from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, CallFailure, ReplyColumns
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 
@@ -37,3 +38,14 @@ async def test_proxied_reader_cannot_call_actors_on_a_loopback_node() -> None:
     stream._take(1, actors_pb2.CallBatch(id=[2]))  # a local caller
     assert [2] == invoked
     assert {"access.refused.role": 1} == access.counters()
+
+
+def test_many_failures_are_split_into_messages_that_every_client_accepts() -> None:
+    anything: Any = SimpleNamespace(write=None)
+    columns = ReplyColumns()
+    columns.ids, columns.type_urls, columns.payloads = [0], ["json"], [b"1"]
+    columns.failures = [CallFailure(n, ErrorCode.HANDLER_ERROR, Outcome.UNKNOWN, "x" * 2_000) for n in range(1, 2_500)]
+    batches = list(CallStream(anything, anything, anything)._batches([columns]))
+    assert max(batch.ByteSize() for batch in batches) < 4 << 20  # the default limit of gRPC clients
+    assert [*range(1, 2_500)] == [failure.id for batch in batches for failure in batch.failures]
+    assert [0] == [call for batch in batches for call in batch.id]
