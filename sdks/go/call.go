@@ -119,12 +119,22 @@ func (a Actor) checkSize(action string, payload []byte, metadata map[string]stri
 	}
 	for _, text := range texts {
 		size += len(text)
-		if !utf8.ValidString(text) {
-			return fmt.Errorf("names and metadata must be UTF-8, got %.40q", text)
-		}
+	}
+	if err := checkUTF8("names and metadata", texts...); err != nil {
+		return err
 	}
 	if size > callSizeMax {
 		return fmt.Errorf("a call of %d bytes exceeds %d; send less at a time", size, callSizeMax)
+	}
+	return nil
+}
+
+// checkUTF8 returns an error if a text is not UTF-8. Such a text would make its whole batch unencodable.
+func checkUTF8(what string, texts ...string) error {
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return fmt.Errorf("%s must be UTF-8, got %.40q", what, text)
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package crdtmesh
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -101,6 +102,34 @@ func client[Q, A any](c *connection, method string) *connect.Client[Q, A] {
 	return connect.NewClient[Q, A](c.http.Load(), c.url+"/"+method, connect.WithGRPC())
 }
 
+// bidiStream opens a bidirectional call. Its context must be cancelled when the call is no longer used.
+func bidiStream[Q, A any](ctx context.Context, c *connection, method string) *connect.BidiStreamForClient[Q, A] {
+	call := connect.NewClient[Q, A](cancellable{c.http.Load()}, c.url+"/"+method, connect.WithGRPC()).CallBidiStream(ctx)
+	c.authorize(call.RequestHeader())
+	return call
+}
+
+// cancellable closes a response when its request's context ends. net/http does not watch the context while it waits for
+// more of a request's body, so a read of an idle bidirectional call would block until the node sends something.
+type cancellable struct{ client *http.Client }
+
+func (c cancellable) Do(request *http.Request) (*http.Response, error) {
+	response, err := c.client.Do(request)
+	if err == nil {
+		body := response.Body
+		context.AfterFunc(request.Context(), func() { _ = body.Close() })
+	}
+	return response, err
+}
+
+// checkEncodable returns an error if a request can't be encoded, because it has text that is not UTF-8.
+func checkEncodable(request any) error {
+	if _, err := proto.Marshal(request.(proto.Message)); err != nil {
+		return notApplied("invalid_request", "%v", err)
+	}
+	return nil
+}
+
 func (c *connection) authorize(header http.Header) {
 	if c.token != "" {
 		header.Set("Authorization", "Bearer "+c.token)
@@ -116,7 +145,7 @@ func unary[Q, A any](ctx context.Context, c *connection, method string, request 
 	c.authorize(question.Header())
 	answer, err := client[Q, A](c, method).CallUnary(ctx, question)
 	if err != nil {
-		return nil, statusError(ctx, err)
+		return nil, cmp.Or(checkEncodable(request), statusError(ctx, err))
 	}
 	// Spawn's methods report errors in the trailers, with the gRPC status OK.
 	if told, hasStatus := any(answer.Msg).(interface{ GetStatus() *wire.RequestStatus }); hasStatus {

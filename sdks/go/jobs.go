@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"example.com/crdtmesh/internal/wire"
 )
@@ -21,6 +24,11 @@ const (
 	jobNewMetadata      = "crdtmesh.job-new"
 	// jobWait is how often a node responds to a waiting client even without a change, so that a dead node is noticed.
 	jobWait = 20 * time.Second
+
+	// The node's limits for a job.
+	jobIDCharsMax      = 128
+	jobDurationDaysMax = 3_660
+	jobPriorityMax     = 1_000_000
 )
 
 // ErrUnknownJob matches, with [errors.Is], the "invalid_request" error for an ID that was never submitted or whose result has expired.
@@ -83,11 +91,38 @@ func Submit(ctx context.Context, actor Actor, action string, argument any, optio
 	return job, err
 }
 
-// Submit submits a job after this turn is committed, and returns the job's ID. See [Submit].
+// Submit submits a job after this turn is committed, and returns the job's ID. See [Submit]. It panics, which fails
+// the turn, if the node would refuse the ID, a duration or the priority.
 func (t *Turn) Submit(actor Actor, action string, argument any, options ...CallOption) string {
 	id, options := jobOptions(options)
+	if err := checkJobLimits(termsOfCall(options).metadata); err != nil {
+		panic(err.Error())
+	}
 	t.Effect(actor, action, argument, options...)
 	return id
+}
+
+// checkJobLimits returns an error if the node would refuse a job that a turn submits. The node checks the same limits,
+// but only after the turn is committed and the handler has given out the job's ID.
+func checkJobLimits(metadata map[string]string) error {
+	id := metadata[jobMetadata]
+	isUnprintable := func(sign rune) bool { return !unicode.IsPrint(sign) }
+	if utf8.RuneCountInString(id) > jobIDCharsMax || strings.ContainsFunc(id, isUnprintable) {
+		return fmt.Errorf("expected a job ID of 1 to %d printable characters, got %.64q", jobIDCharsMax, id)
+	}
+	number := func(name string) int64 {
+		found, _ := strconv.ParseInt(metadata[name], 10, 64) // 0 if the option is not set
+		return found
+	}
+	for _, name := range []string{jobTTLMetadata, jobTimeoutMetadata} {
+		if number(name) > (jobDurationDaysMax * 24 * time.Hour).Milliseconds() {
+			return fmt.Errorf("%s: expected at most %d days, got %d ms", name, jobDurationDaysMax, number(name))
+		}
+	}
+	if priority := number(jobPriorityMetadata); priority < -jobPriorityMax || priority > jobPriorityMax {
+		return fmt.Errorf("%s: expected %d to %d, got %d", jobPriorityMetadata, -jobPriorityMax, jobPriorityMax, priority)
+	}
+	return nil
 }
 
 // jobOptions returns the job's ID, and the options that make a call a job.
@@ -96,7 +131,7 @@ func jobOptions(options []CallOption) (string, []CallOption) {
 	if id == "" {
 		id = fmt.Sprintf("%011x-%s", time.Now().UnixMilli(), rand.Text()[:12])
 	}
-	return id, append([]CallOption{After(0), WithJobID(id)}, options...)
+	return id, slices.Concat([]CallOption{After(0)}, options, []CallOption{WithJobID(id)})
 }
 
 // Job returns a handle for a job that any program has submitted.

@@ -82,7 +82,12 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 	if isSame && maps.Equal(o.Tags, o.tags) {
 		return nil, nil
 	}
-	state := &wire.ActorState{Tags: o.Tags}
+	for name, tag := range o.Tags {
+		if err := checkUTF8("tags", name, tag); err != nil {
+			return nil, err
+		}
+	}
+	state := &wire.ActorState{Tags: maps.Clone(o.Tags)} // the next turn may change Tags before this answer is sent
 	if !isSame {
 		state.State = &anypb.Any{TypeUrl: jsonType, Value: wrap(text)}
 	}

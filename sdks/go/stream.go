@@ -35,8 +35,7 @@ func openStream[Q, A any](ctx context.Context, c *connection, method string) (st
 	if err != nil {
 		return nil, err
 	}
-	call := client[Q, A](c, method).CallBidiStream(ctx)
-	c.authorize(call.RequestHeader())
+	call := bidiStream[Q, A](ctx, c, method)
 	if socket != nil {
 		call.RequestHeader().Set("crdtmesh-shortcut", key)
 		context.AfterFunc(ctx, func() { _ = socket.Close() })

@@ -1,10 +1,12 @@
 package crdtmesh
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"iter"
+	"strings"
 	"sync"
 	"time"
 
@@ -93,7 +95,10 @@ func (k KeptMessage[T]) Accept(answer any) error {
 }
 
 // Reject asks for redelivery, after 1, 2, 4 and so on seconds. After eight redeliveries the message is a dead letter.
-func (k KeptMessage[T]) Reject(reason string) { k.take(&wire.Taken{Id: k.id, Rejected: &reason}) }
+func (k KeptMessage[T]) Reject(reason string) {
+	reason = strings.ToValidUTF8(reason, "\ufffd")
+	k.take(&wire.Taken{Id: k.id, Rejected: &reason})
+}
 
 // Consume yields the messages of a named subscription, until the context ends:
 //
@@ -115,10 +120,9 @@ func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) i
 		err := again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			stream := client[wire.ConsumeBatch, wire.KeptMessage](node, "crdtmesh.v1.Actors/Consume").CallBidiStream(ctx)
-			node.authorize(stream.RequestHeader())
+			stream := bidiStream[wire.ConsumeBatch, wire.KeptMessage](ctx, node, "crdtmesh.v1.Actors/Consume")
 			if err := stream.Send(first); err != nil && !errors.Is(err, io.EOF) {
-				return statusError(ctx, err)
+				return cmp.Or(checkEncodable(first), statusError(ctx, err))
 			}
 			var mutex sync.Mutex
 			unanswered := map[uint64]bool{}
@@ -214,7 +218,7 @@ func followAt[Q, A any](ctx context.Context, node *connection, method string, re
 	node.authorize(question.Header())
 	messages, err := client[Q, A](node, method).CallServerStream(ctx, question)
 	if err != nil {
-		return statusError(ctx, err)
+		return cmp.Or(checkEncodable(request), statusError(ctx, err))
 	}
 	for messages.Receive() {
 		if !take(messages.Msg()) {

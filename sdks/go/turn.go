@@ -106,6 +106,9 @@ func (t *Turn) Broadcast(topic string, message any, options ...BroadcastOption) 
 		}
 		t.answers += "\x1f" + t.messageID
 	}
+	if err := checkUTF8("the topic, reply action and message ID", topic, t.answers); err != nil {
+		panic(err.Error())
+	}
 	t.workflow.Broadcast = &wire.Broadcast{ChannelGroup: topic}
 	if value != nil {
 		t.workflow.Broadcast.Payload = &wire.Broadcast_Value{Value: value}
@@ -128,6 +131,9 @@ func (t *Turn) Forward(to Actor, action string) {
 func (t *Turn) checkTarget(to Actor, action string) {
 	if to.name.system != t.self.name.system || to.name.name == "" || action == "" {
 		panic(fmt.Sprintf("expected an actor of %s and an action, got %q and %q", t.self.name.system, to, action))
+	}
+	if err := checkUTF8("names", to.name.name, to.name.parent, action); err != nil {
+		panic(err.Error())
 	}
 	t.asked()
 }

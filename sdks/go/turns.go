@@ -21,13 +21,13 @@ type turns struct {
 	stream  stream[wire.HostBatch, wire.TurnBatch]
 	life    context.Context
 	answers answers
-	sending sync.Mutex     // held while answers are written
-	open    sync.WaitGroup // counts unanswered turns
-	room    chan struct{}  // semaphore with one item per unanswered turn
-	busy    chan *cell     // passes actors with work to idle workers
-	idle    atomic.Int32   // number of idle workers
+	sending sync.Mutex    // held while answers are written
+	room    chan struct{} // semaphore with one item per unanswered turn
+	busy    chan *cell    // passes actors with work to idle workers
+	idle    atomic.Int32  // number of idle workers
 
-	shutdown *latch // closed when the host or its node begins to shut down
+	shutdown *latch      // closed when the host or its node begins to shut down
+	hasLeft  atomic.Bool // the node sends no further turns
 
 	// The names that the node has bound, by handle. Only the reader uses these maps.
 	cells   map[uint32]*cell
@@ -51,18 +51,16 @@ func newTurns(ctx context.Context, host *Host, stream stream[wire.HostBatch, wir
 	}
 }
 
-// run serves until the stream ends.
+// run serves until the stream ends. It keeps reading after `left`, because the node may still cancel turns, or die.
 func (t *turns) run(batch *wire.TurnBatch) error {
-	hasLeft := make(chan struct{})
-	go t.write(hasLeft)
+	go t.write()
 	for {
 		if err := t.take(batch); err != nil {
 			return err
 		}
 		if batch.GetLeft() {
-			close(hasLeft)
-			<-t.life.Done() // the writer ends the stream
-			return nil
+			t.hasLeft.Store(true)
+			t.answers.wake()
 		}
 		next, err := t.stream.receive()
 		if err != nil {
@@ -72,23 +70,29 @@ func (t *turns) run(batch *wire.TurnBatch) error {
 	}
 }
 
-func (t *turns) write(hasLeft <-chan struct{}) {
-	leaving, allAnswered := t.host.leaving.closed, make(chan struct{})
-	var overdue <-chan struct{} // not nil while the host waits for its jobs
-	isFinishing := false
+// write sends answers, and takes the host through the steps of a graceful shutdown.
+func (t *turns) write() {
+	leaving := t.host.leaving.closed
+	var overdue <-chan struct{} // not nil during the drain timeout
+	isOverdue, isFinishing, hasSentLeaving := false, false, false
 	for {
 		// Decided before the answers are sent: on `leaving` the node restarts jobs whose answer it lacks.
-		mayLeave := overdue != nil && (t.host.jobsOverdue.isClosed() || !t.hasJobs())
+		isDraining := leaving == nil && !hasSentLeaving
+		mayLeave := isDraining && (isOverdue || !t.hasJobs())
 		t.sending.Lock()
 		err := t.send()
 		if err == nil && mayLeave {
-			overdue, err = nil, t.leave()
-		} else if err == nil && overdue != nil && !isFinishing {
+			hasSentLeaving, err = true, t.stream.send(&wire.HostBatch{Leaving: true})
+		} else if err == nil && isDraining && !isFinishing {
 			isFinishing, err = true, t.stream.send(&wire.HostBatch{Finishing: true})
 		}
 		t.sending.Unlock()
 		if err != nil {
 			return // the reader reports the error
+		}
+		if t.isDrained() {
+			t.end()
+			return
 		}
 		select {
 		case <-t.answers.hasWork:
@@ -96,20 +100,20 @@ func (t *turns) write(hasLeft <-chan struct{}) {
 			leaving, overdue = nil, t.host.jobsOverdue.closed
 			t.shutdown.close()
 		case <-overdue:
-		case <-hasLeft:
-			hasLeft = nil
-			go func() {
-				t.open.Wait()
-				close(allAnswered)
-			}()
-		case <-allAnswered:
-			t.end()
-			return
+			overdue, isOverdue = nil, true
+			// All jobs that still run were cancelled earlier, or the node cancels them now. A handler that ignores this
+			// does not delay the host's shutdown.
+			if t.hasJobHandlers() {
+				time.AfterFunc(returnTime, t.host.stop)
+			}
 		case <-t.life.Done():
 			return
 		}
 	}
 }
+
+// isDrained reports whether the node sends no further turns, and all turns are answered.
+func (t *turns) isDrained() bool { return t.hasLeft.Load() && len(t.room) == 0 }
 
 func (t *turns) hasJobs() bool {
 	t.mutex.Lock()
@@ -117,13 +121,16 @@ func (t *turns) hasJobs() bool {
 	return len(t.jobs) > 0
 }
 
-// leave asks the node for no further turns. The node cancels the jobs that still run; a handler that ignores its
-// cancellation does not delay the host's shutdown.
-func (t *turns) leave() error {
-	if t.hasJobs() {
-		time.AfterFunc(returnTime, t.host.stop)
+// hasJobHandlers is like hasJobs, but includes cancelled jobs whose handlers have not returned.
+func (t *turns) hasJobHandlers() bool {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	for _, running := range t.taken {
+		if running.progress != nil {
+			return true
+		}
 	}
-	return t.stream.send(&wire.HostBatch{Leaving: true})
+	return false
 }
 
 // send writes the queued answers.
@@ -134,7 +141,6 @@ func (t *turns) send() error {
 		}
 		for range len(batch.GetTurn()) + len(batch.GetFailures()) {
 			<-t.room
-			t.open.Done()
 		}
 	}
 	return nil
@@ -144,9 +150,11 @@ func (t *turns) send() error {
 // writer.
 func (t *turns) answered() {
 	if len(t.room) == 1 && t.sending.TryLock() {
-		defer t.sending.Unlock()
 		_ = t.send()
-		return
+		t.sending.Unlock()
+		if !t.isDrained() {
+			return
+		}
 	}
 	t.answers.wake()
 }
@@ -154,16 +162,7 @@ func (t *turns) answered() {
 // end half-closes the stream and then stops the host. All turns must have been answered.
 func (t *turns) end() {
 	if t.stream.endSending() == nil {
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			_, _ = t.stream.receive() // the node has read everything when it ends its side
-		}()
-		select {
-		case <-ended:
-		case <-time.After(connectTimeout):
-		case <-t.life.Done():
-		}
+		pause(t.life, connectTimeout) // the node ends the stream when it has read everything
 	}
 	t.host.stop()
 }
@@ -252,7 +251,6 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	case <-t.life.Done():
 		return t.life.Err()
 	}
-	t.open.Add(1)
 	mesh := t.host.mesh
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
 	next.context = &turnContext{life: t.life, Turn: Turn{self: mesh.named(cell.id), caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata()}}

@@ -36,7 +36,7 @@ func TestActorKeepsItsStateUnderANewHandleUntilItIsReleased(t *testing.T) {
 	host := &Host{mesh: &Mesh{}, actors: map[string]*definition{"visits": defined}, leaving: newLatch()}
 	sent := make(replies, 1)
 	turns := newTurns(t.Context(), host, sent)
-	go turns.write(nil)
+	go turns.write()
 
 	for i, step := range []struct {
 		handle     uint32
