@@ -24,6 +24,7 @@ export async function* follow<I extends DescMessage, O extends DescMessage>(
     signal?.addEventListener('abort', abort)
     try {
       const node = await mesh.node(undefined, signal)
+      signal?.throwIfAborted() // the listener misses an earlier abort
       const one =
         typeof request === 'function'
           ? request()

@@ -29,10 +29,11 @@ export interface LeaveOptions {
 export class Host {
   /** Resolves when a node has accepted the actors, and rejects if it refuses them. */
   readonly accepted: Promise<void>
-  /** Resolves when the host has ended. */
+  /** Resolves when the host has ended: it has left, its client was closed, or a node refused its actors. */
   readonly ended: Promise<void>
   #turns: Turns | undefined
   #isLeaving = false
+  #wasAccepted = false
   #warnedAt = Number.NEGATIVE_INFINITY
   #accept!: () => void
   #refuse!: (error: MeshError) => void
@@ -94,6 +95,8 @@ export class Host {
         attempt-- // the node may be back soon
       } catch (error) {
         if ((error as MeshError).code === 'refused') {
+          // `accepted` has resolved, and `ended` never rejects, so no promise would report this.
+          if (this.#wasAccepted) process.emitWarning(`the host has ended: ${(error as MeshError).message}`, 'crdtmesh')
           this.#refuse(error as MeshError)
           return
         }
@@ -127,7 +130,7 @@ export class Host {
         return
       }
       if (registered) {
-        isTaken = true
+        isTaken = this.#wasAccepted = true
         this.#accept()
       }
       turns.take(batch)

@@ -34,7 +34,7 @@ export function invocation(
     actor: { id: actor },
     actionName: action,
     payload: anyOf(argument),
-    metadata: callId === undefined ? metadata : { ...metadata, 'crdtmesh.call-id': callId },
+    metadata: { ...metadata, ...(callId !== undefined && { 'crdtmesh.call-id': callId }) },
     scheduledTo: BigInt(Math.max(scheduledMs(at, delay), callId === undefined ? 0 : 1)),
     async: true,
   })

@@ -19,6 +19,12 @@ export const JOB_NEW_METADATA = 'crdtmesh.job-new'
 export const WAIT_MS = 20_000
 const TRANSIENT = new Set(['connection_lost', 'not_connected', 'draining', 'timeout'])
 
+// The node's limits for a job.
+const ID_CHARS_MAX = 128
+const DURATION_DAYS_MAX = 3_660
+const PRIORITY_MAX = 1_000_000
+const PRINTABLE_ID = new RegExp(`^[\\p{L}\\p{M}\\p{N}\\p{P}\\p{S} ]{1,${ID_CHARS_MAX}}$`, 'u')
+
 export interface JobOptions extends SendTerms {
   /** Identifies the job in the mesh. Submitting the same id again refers to the same job. */
   id?: string
@@ -49,6 +55,25 @@ export function jobMetadata({ id, priority, resultTtl, timeout, metadata }: JobO
   }
   if (priority) named['crdtmesh.job-priority'] = String(priority)
   return named
+}
+
+/**
+ * Throws a RangeError if the node would refuse a job that a turn submits. The node checks the same limits, but only
+ * after the turn is committed and the handler has given out the job's id.
+ */
+export function checkJobLimits({ id, priority = 0, resultTtl, timeout }: JobOptions): void {
+  if (id && !PRINTABLE_ID.test(id)) {
+    const shown = JSON.stringify(String(id).slice(0, 64))
+    throw new RangeError(`id: expected 1 to ${ID_CHARS_MAX} printable characters, got ${shown}`)
+  }
+  for (const [name, seconds] of Object.entries({ resultTtl, timeout })) {
+    if (seconds !== undefined && !(seconds > 0 && seconds <= DURATION_DAYS_MAX * 86_400)) {
+      throw new RangeError(`${name}: expected more than 0 s and at most ${DURATION_DAYS_MAX} days, got ${seconds} s`)
+    }
+  }
+  if (Math.abs(priority) > PRIORITY_MAX) {
+    throw new RangeError(`priority: expected ${-PRIORITY_MAX} to ${PRIORITY_MAX}, got ${priority}`)
+  }
 }
 
 function random(): string {

@@ -39,7 +39,7 @@ export abstract class Opaque<T> {
   left(): ActorState | undefined {
     const isSame = JSON.stringify(this.value) === this.#text
     if (isSame && JSON.stringify(this.tags) === this.#tags) return undefined
-    const state = create(ActorStateSchema, { tags: this.tags })
+    const state = create(ActorStateSchema, { tags: { ...this.tags } }) // the next turn may change `tags` in place
     if (!isSame) {
       const [typeUrl, value] = encodePayload(this.value)
       if (!typeUrl) throw new TypeError('the handler left no state: `value` is undefined')

@@ -58,9 +58,35 @@ function plain(_: string, item: unknown): unknown {
 export function decodePayload(typeUrl: string, payload: Uint8Array): unknown {
   if (!typeUrl || typeUrl.endsWith('.Noop')) return undefined
   const content = unwrap(payload)
-  if (typeUrl.endsWith('JSONType')) return content.length ? JSON.parse(textOf(content)) : null
+  if (typeUrl.endsWith('JSONType')) return content.length ? fromJSON(textOf(content)) : null
   if (typeUrl === BYTES_TYPE) return content
   throw new TypeError(`expected JSON or bytes, got a ${typeUrl.split('/').at(-1)}`)
+}
+
+/** Matches if JSON text may have an integer beyond 2^53, which has at least 16 digits. */
+const LONG_INTEGER = /\d{16}(?<![\w".]\d{16})/
+let hasWarnedOfRounding = false
+
+/** Parses JSON. Its numbers always become `number`s, so the first integer that is rounded causes a warning. */
+function fromJSON(text: string): unknown {
+  const value = JSON.parse(text)
+  const rounded = !hasWarnedOfRounding && LONG_INTEGER.test(text) && firstRoundedInteger(text)
+  if (rounded) {
+    hasWarnedOfRounding = true
+    const advice = 'send and store integers beyond 2^53 as text'
+    process.emitWarning(`the JSON integer ${rounded} was rounded to ${Number(rounded)}; ${advice}`, 'crdtmesh')
+  }
+  return value
+}
+
+/** Returns the first integer of JSON text that would change if it were parsed and written again. */
+function firstRoundedInteger(text: string): string | undefined {
+  let isInString = false
+  for (const [token] of text.matchAll(/\\.|"|-?\d[\d.eE+-]*/g)) {
+    if (token === '"') isInString = !isInString
+    else if (!isInString && /^-?\d{16,}$/.test(token) && String(Number(token)) !== token) return token
+  }
+  return undefined
 }
 
 function textOf({ buffer, byteOffset, length }: Uint8Array): string {

@@ -16,7 +16,10 @@ const CONNECT_TIMEOUT_MS = 2_000
 
 /** An open stream. `ended` resolves to the reason why it ended, and never rejects. */
 export interface Stream<I extends DescMessage> {
-  /** Sends a message. If it returns a promise, wait for it before sending more. */
+  /**
+   * Sends a message. If it returns a promise, wait for it before sending more. If the stream is broken, the message is
+   * dropped and the promise resolves after `ended`, so that the sender can keep its other messages for the next stream.
+   */
   send(message: MessageShape<I>): Promise<void> | undefined
   endSending(): void
   cancel(): void
@@ -48,27 +51,28 @@ export async function openStream<I extends DescMessage, O extends DescMessage>(
     shortcut?.socket.destroy()
   }
   if (!shortcut) {
+    void called.then(() => outgoing.discard())
     return { send: (message) => outgoing.push(message), endSending: () => outgoing.end(), cancel, ended: called }
   }
   const { socket, frames } = shortcut
   const closed = new Promise<void>((resolve) => socket.once('close', () => resolve()))
   frames.receive((data) => onMessage(fromBinary(method.output, data)), cancel)
+  const ended = Promise.race([called, closed.then(() => called)]).finally(cancel)
   return {
     send(message) {
-      const hasRoom = socket.write(frame(toBinary(method.input, message)))
-      return hasRoom
-        ? undefined
-        : new Promise((resolve) => {
-            const go = () => {
-              socket.off('drain', go).off('close', go)
-              resolve()
-            }
-            socket.on('drain', go).on('close', go)
-          })
+      if (socket.destroyed) return ended.then(() => {})
+      if (socket.write(frame(toBinary(method.input, message)))) return undefined
+      return new Promise((resolve) => {
+        const go = () => {
+          socket.off('drain', go).off('close', go)
+          resolve(socket.destroyed ? ended.then(() => {}) : undefined)
+        }
+        socket.on('drain', go).on('close', go)
+      })
     },
     endSending: () => void socket.end(),
     cancel,
-    ended: Promise.race([called, closed.then(() => called)]).finally(cancel),
+    ended,
   }
 }
 
@@ -106,10 +110,13 @@ async function openShortcut(
 export class Outgoing<T> implements AsyncIterable<T> {
   #queue: [message: T, onTaken: () => void][] = []
   #isEnded = false
+  #isDiscarded = false
+  #onTaken = () => {} // of the message that the stream is writing
   #wake = () => {}
 
-  /** Queues a message, and resolves when the stream has taken it. */
+  /** Queues a message, and resolves when the stream has taken it or it is discarded. */
   push(message: T): Promise<void> {
+    if (this.#isDiscarded) return Promise.resolve()
     return new Promise((resolve) => {
       this.#queue.push([message, resolve])
       this.#wake()
@@ -121,11 +128,20 @@ export class Outgoing<T> implements AsyncIterable<T> {
     this.#wake()
   }
 
+  /** Drops all queued and later messages and releases their senders, because the stream has ended. */
+  discard(): void {
+    this.#isDiscarded = true
+    this.#onTaken()
+    for (const [, onTaken] of this.#queue.splice(0)) onTaken()
+    this.end()
+  }
+
   async *[Symbol.asyncIterator](): AsyncGenerator<T> {
     while (true) {
       const next = this.#queue.shift()
       if (next !== undefined) {
         const [message, onTaken] = next
+        this.#onTaken = onTaken
         yield message
         onTaken()
       } else if (this.#isEnded) {

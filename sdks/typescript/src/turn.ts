@@ -2,7 +2,7 @@
 import { create } from '@bufbuild/protobuf'
 import { type ActorName, fullName } from './handles.js'
 import { anyOf, invocation, type SendTerms } from './invocations.js'
-import { JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
+import { checkJobLimits, JOB_METADATA, type JobOptions, jobMetadata } from './jobs.js'
 import type { ActorId } from './wire/spawn/actors/actor_pb.js'
 import { BroadcastSchema, SideEffectSchema, type Workflow, WorkflowSchema } from './wire/spawn/actors/protocol_pb.js'
 
@@ -124,9 +124,13 @@ export class Turn {
     this.effect(this.self.name, 'crdtmesh.cancel-call', undefined, { callId })
   }
 
-  /** Submits a job after this turn is committed, and returns the job's id. See `mesh.submit`. */
+  /**
+   * Submits a job after this turn is committed, and returns the job's id. See `mesh.submit`. Throws a RangeError if the
+   * node would refuse the id, a duration or the priority.
+   */
   submit(actor: string, action: string, argument?: unknown, options: JobOptions = {}): string {
     const metadata = jobMetadata(options)
+    checkJobLimits(options)
     const { template, at, delay = 0 } = options
     this.effect(actor, action, argument, {
       metadata,

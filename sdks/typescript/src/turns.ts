@@ -21,7 +21,8 @@ export class Turns {
   readonly #jobs = new Set<bigint>()
   readonly #shutdown = new AbortController()
   #stage: 'serving' | 'finishing' | 'leaving' = 'serving'
-  #timer: NodeJS.Timeout | undefined
+  #drainTimer: NodeJS.Timeout | undefined
+  #returnTimer: NodeJS.Timeout | undefined
   // The names that the node has bound, by handle.
   readonly #cells = new Map<number, Cell>()
   readonly #actions = new Map<number, string>()
@@ -43,8 +44,8 @@ export class Turns {
     if (this.#stage === 'leaving') return
     if (this.#stage === 'serving' && this.#jobs.size) this.answers.finish()
     this.#stage = 'finishing'
-    clearTimeout(this.#timer)
-    this.#timer = setTimeout(() => this.#leaveNow(), Math.min(drainTimeoutMs, 2 ** 31 - 1))
+    clearTimeout(this.#drainTimer)
+    this.#drainTimer = setTimeout(() => this.#endDrain(), Math.min(drainTimeoutMs, 2 ** 31 - 1))
     this.#shutdown.abort()
     this.#leaveAfterJobs()
   }
@@ -55,10 +56,16 @@ export class Turns {
 
   #leaveNow(): void {
     this.#stage = 'leaving'
-    clearTimeout(this.#timer)
     this.answers.leave()
-    // The node cancels the jobs that still run. A handler that ignores this does not delay the host's shutdown.
-    if (this.#jobs.size) this.#timer = setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
+  }
+
+  #endDrain(): void {
+    if (this.#stage === 'finishing') this.#leaveNow()
+    // All jobs that still run were cancelled earlier, or the node cancels them now. A handler that ignores this does
+    // not delay the host's shutdown.
+    if ([...this.#open.values()].some((task) => task.progress)) {
+      this.#returnTimer = setTimeout(() => this.answers.stream.cancel(), RETURN_MS)
+    }
   }
 
   #jobEnded(turn: bigint): void {
@@ -68,7 +75,8 @@ export class Turns {
   /** Aborts all open turns, because the stream has ended. */
   close(): void {
     this.#stage = 'leaving'
-    clearTimeout(this.#timer)
+    clearTimeout(this.#drainTimer)
+    clearTimeout(this.#returnTimer)
     for (const task of this.#open.values()) cancel(task)
   }
 

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { opaque } from 'crdtmesh'
+import { decodePayload, encodePayload } from '../dist/payloads.js'
+import { Turn } from '../dist/turn.js'
+
+const DECADE_S = 3_660 * 86_400
+const JSON_TYPE = encodePayload(0)[0]
+
+const newTurn = () => new Turn({ system: 'home', name: 'work', parent: '' })
+const wrapped = (text) => encodePayload(Buffer.from(text))[1]
+
+test('submit throws if the node would refuse the job', () => {
+  const turn = newTurn()
+  const accepted = [{ id: '😀'.repeat(128) }, { id: 'order 7' }, { id: 7 }, { resultTtl: DECADE_S }, { priority: -1e6 }]
+  for (const options of accepted) turn.submit('render', 'encode', 1, options)
+  for (const options of [
+    { id: 'a'.repeat(129) },
+    { id: '7\n' },
+    { id: '7\u00a0' },
+    { resultTtl: DECADE_S + 1 },
+    { resultTtl: 0 },
+    { timeout: -1 },
+    { timeout: Number.POSITIVE_INFINITY },
+    { priority: 1_000_001 },
+  ]) {
+    assert.throws(() => turn.submit('render', 'encode', 1, options), RegExp(`RangeError: ${Object.keys(options)}: `))
+  }
+  assert.equal(turn.workflow.effects.length, accepted.length)
+})
+
+test('an effect keeps its metadata if the handler changes the object afterwards', () => {
+  const turn = newTurn()
+  const metadata = {}
+  for (const part of ['a', 'b']) turn.effect('stock', 'sell', 1, { metadata: Object.assign(metadata, { part }) })
+  const parts = turn.workflow.effects.map(({ request }) => request.metadata.part)
+  assert.deepEqual(parts, ['a', 'b'])
+})
+
+test('the tags of a failed turn reach neither a queued answer nor the next turn', () => {
+  const state = new (opaque(() => 0))()
+  state.begin()
+  state.tags.name = 'committed'
+  const answer = state.left()
+  state.commit()
+  state.begin()
+  state.tags.name = 'failed'
+  state.rollBack()
+  state.begin()
+  assert.deepEqual([answer.tags.name, state.tags.name], ['committed', 'committed'])
+})
+
+test('the first payload with an integer that is rounded causes a warning', (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  for (const text of ['"9007199254740993"', '1000000000000000000', '[9007199254740995]', '9007199254740997']) {
+    assert.deepEqual(decodePayload(JSON_TYPE, wrapped(text)), JSON.parse(text))
+  }
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(warn.mock.calls[0].arguments[0], /9007199254740995/)
+})
