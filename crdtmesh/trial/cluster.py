@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import os
 import secrets
 import signal
 import socket
@@ -125,8 +126,9 @@ class Cluster:
     def __init__(self, folder: Path, size: int, *, arguments: Sequence[str] = ()) -> None:
         cluster = f"trial-{secrets.token_hex(4)}"
         names = NAMES[:size]
-        told = {PRESENT: " ".join(names)}
-        self.nodes = {name: TrialNode(name, folder, cluster=cluster, environment=told) for name in names}
+        # Without this, the nodes would read ./crdtmesh.toml, which may name a real cluster's database or sockets.
+        environment = {PRESENT: " ".join(names), "CRDTMESH_CONFIG": os.devnull}
+        self.nodes = {name: TrialNode(name, folder, cluster=cluster, environment=environment) for name in names}
         for name, node in self.nodes.items():
             others = [("--join", other.gossip) for other in self.nodes.values() if other.name != name]
             node.arguments = ("--discovery", "none", *itertools.chain(*others), *arguments)

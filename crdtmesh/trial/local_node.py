@@ -19,6 +19,9 @@ from crdtmesh.errors import StartError
 START_TIMEOUT_S: Final = 30.0
 STOP_TIMEOUT_S: Final = 20.0
 
+# Prefixes of the variables that configure a node, including Spawn's, which may name a real cluster's database.
+_SETTINGS: Final = ("CRDTMESH_", "PROXY_", "SPAWN_", "USER_FUNCTION_")
+
 # Ports are chosen below the ephemeral range (from 32768 on Linux, 49152 elsewhere), so that no outgoing connection
 # takes the port of a node that is down. Each process starts at a different offset, so two rarely try the same port.
 _FIRST_PORT: Final = 12_000
@@ -70,7 +73,7 @@ class LocalNode:
     Args:
         folder: the directory for its data and its log file.
         arguments: further arguments of `up`.
-        environment: additional variables. This process's variables are inherited, except for `CRDTMESH_*`.
+        environment: additional variables. This process's variables are inherited, except for a node's settings.
         launcher: a command prefix that executes the node in its own place, such as `nsenter --net=PATH --`.
         start_timeout_s: how long the node may take to become ready.
 
@@ -99,7 +102,7 @@ class LocalNode:
         self.arguments = arguments
         self._launcher = launcher
         self._start_timeout_s = start_timeout_s
-        self._environment = {key: value for key, value in os.environ.items() if not key.startswith("CRDTMESH_")}
+        self._environment = {key: value for key, value in os.environ.items() if not key.startswith(_SETTINGS)}
         self._environment.update(environment or {})
         self._process: Process | None = None
         # Makes a start wait for the previous process, which holds the ports and the data until it has exited.

@@ -7,7 +7,8 @@ import json
 import sys
 from pathlib import Path
 
-from crdtmesh.trial.cluster import TrialNode
+from crdtmesh.config.sources import load, settings_file
+from crdtmesh.trial.cluster import Cluster, TrialNode
 
 
 async def test_externally_killed_node_is_down_and_does_not_block_the_end_of_a_trial(tmp_path: Path) -> None:
@@ -43,3 +44,14 @@ async def test_a_node_may_be_started_and_killed_again_while_it_still_ends(tmp_pa
     assert -1 != node._control.fileno()
     await node.end(kindly=False)
     assert "down" == str(node.condition)
+
+
+def test_trial_node_ignores_the_settings_of_a_real_node(tmp_path, monkeypatch) -> None:
+    (tmp_path / "crdtmesh.toml").write_text('store = "postgresql://shop@127.0.0.1/real"')
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PROXY_ACTOR_SYSTEM_NAME", "real")
+    environment = Cluster(tmp_path, 3).nodes["north"]._environment
+    monkeypatch.setattr("os.environ", environment)
+    config = load(file=settings_file(), environment=environment)
+
+    assert (None, load().system) == (config.database, config.system)
