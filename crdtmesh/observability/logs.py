@@ -124,9 +124,7 @@ class _TextFormatter(logging.Formatter):
 class _JsonFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         line = {"time": record.created, "level": record.levelname.lower(), "event": record.getMessage()}
-        line.update(
-            (key, _short(value) if isinstance(value, str | bytes) else value) for key, value in _fields(record).items()
-        )
+        line.update((key, _json_field(value)) for key, value in _fields(record).items())
         if record.exc_text:
             line["exception"] = _end_of(record.exc_text)
         return json.dumps(line, default=str)
@@ -162,7 +160,8 @@ def configure(level: str, *, as_json: bool = False, stream: TextIO | None = None
         writer.stop()
         root.handlers[:] = []
         if handler.dropped:
-            target.stream.write(f"{handler.dropped} log records were dropped: the log's reader was too slow\n")
+            message = f"{handler.dropped} log records were dropped: the log's reader was too slow"
+            target.handle(logging.makeLogRecord({"msg": message, "levelname": "WARNING"}))
 
     return stop
 
@@ -258,4 +257,15 @@ def _short(value: Any) -> str:
     text = value if isinstance(value, str) else str(value)
     if not text.isprintable() or " " in text or not text:
         text = repr(text)
+    return _truncated(text)
+
+
+def _json_field(value: Any) -> Any:
+    """Truncates a field for JSON. A text gets no quotes or escapes here, because the encoder adds them."""
+    if isinstance(value, str):
+        return _truncated(value)
+    return _short(value) if isinstance(value, bytes) else value
+
+
+def _truncated(text: str) -> str:
     return text if len(text) <= FIELD_CHARACTERS_MAX else text[:FIELD_CHARACTERS_MAX] + "…"

@@ -139,3 +139,18 @@ def test_repeat_filter_remembers_a_bounded_number_of_messages() -> None:
     is_news = logs.RepeatFilter()
     assert all(is_news(str(number)) for number in range(10 * logs.SAID_MAX))
     assert len(is_news._said) <= logs.SAID_MAX
+
+
+def test_text_field_in_json_has_no_second_layer_of_quotes() -> None:
+    line = json.loads(_written(as_json=True, member=FORGED))
+
+    assert (FORGED, "") == (line["member"], line["state"])
+
+
+def test_notice_of_dropped_records_is_json_in_a_json_log() -> None:
+    stream = io.StringIO()
+    stop = logs.configure("info", as_json=True, stream=stream)
+    logging.getLogger().handlers[0].dropped = 3
+    stop()
+
+    assert json.loads(stream.getvalue())["event"].startswith("3 log records were dropped")
