@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 import datetime as dt
+import itertools
 import json
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from crdtmesh.cli.support.client import DefaultGroup, client_command, fail
+from crdtmesh.cli.support.client import DefaultGroup, client_command, fail, system_name
 from crdtmesh.cli.support.tables import echo, echo_table
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from crdtmesh.sdk.client.kept_calls import KeptCall
 
 IDS_PER_REQUEST: Final = 1_000
-"""The most ids that a node accepts in one request. `calls` lists ten times as many."""
+"""The most ids that a node accepts in one request. `calls` can list ten times as many."""
 
 
 @click.group(cls=DefaultGroup, default="list", name="calls")
@@ -37,7 +38,8 @@ async def list_calls(client: Client, *, output: str, limit: int) -> None:
 
     calls, total, _ = await kept_calls_of(client.unary, limit, None)
     if output == "json":
-        click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls]}))
+        more = {"has_more": True} if len(calls) < total else {}
+        click.echo(json.dumps({"calls": [dataclasses.asdict(call) for call in calls], **more}))
         return
     head = ("ID", "KIND", "PHASE", "CALL", "AT", "AGAIN", "BY", "REASON")
     echo_table(head, [_row(call) for call in calls])
@@ -62,6 +64,7 @@ def _row(call: KeptCall) -> tuple[str, ...]:
 @client_command
 async def retry(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
     """Retry dead letters, or the event at which a projection is stuck."""
+    ids = tuple(dict.fromkeys(ids))
     _tell("retried", ids, await _in_batches(client.retry_calls, ids), output)
 
 
@@ -73,6 +76,7 @@ async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
 
     A schedule that an actor declares ends when you remove it from the actor's code.
     """
+    ids = tuple(dict.fromkeys(ids))
     _tell("dropped", ids, await _in_batches(client.drop_calls, ids), output)
 
 
@@ -83,8 +87,9 @@ async def drop(client: Client, *, output: str, ids: tuple[str, ...]) -> None:
 async def cancel(client: Client, *, output: str, system: str, call_id: str) -> None:
     """Cancel a waiting call by the id that its caller gave (crdtmesh invoke --call-id).
 
-    The exit status is 1 if the call has started, has ended or never existed.
+    The exit code is 1 if the call has started, has ended or never existed.
     """
+    system = system_name(system)
     if not await client.cancel_call(system, call_id):
         fail(f"no call {call_id!r} is waiting in system {system!r}; it may have started or ended", output=output)
     click.echo(json.dumps({"cancelled": call_id}) if output == "json" else "cancelled")
@@ -101,7 +106,7 @@ async def _in_batches(change: Callable[..., Awaitable[list[bool]]], ids: tuple[s
 def _tell(done: str, ids: tuple[str, ...], found: list[bool], output: str) -> None:
     missing = [name for name, is_found in zip(ids, found, strict=True) if not is_found]
     if output == "json":
-        click.echo(json.dumps({done: [name for name in ids if name not in missing]}))
+        click.echo(json.dumps({done: list(itertools.compress(ids, found))}))
     elif len(missing) < len(ids):
         click.echo(f"{done} {len(ids) - len(missing)}")
     if missing:

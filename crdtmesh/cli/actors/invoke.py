@@ -80,7 +80,7 @@ async def command(  # noqa: PLR0913 - one for each option
     if value is None and argument is not None:
         value = NULL
     if everywhere:
-        if is_async or at or delay or call_id or cron or operation_id or write or node:
+        if is_async or at or delay or call_id or cron or zone or operation_id or write or node:
             raise ConfigError("--everywhere can't be combined with the other options of a call")
         await _everywhere(client, (system, name, parent), action, value, output=output)
         return

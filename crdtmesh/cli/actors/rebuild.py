@@ -14,6 +14,7 @@ import click
 from crdtmesh.cli.support.client import client_command, fail, split_name
 from crdtmesh.cli.support.tables import echo
 from crdtmesh.common.call_metadata import FORCE_METADATA
+from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.errors import HandlerError, UnknownAction
 from crdtmesh.sdk.transport.refs import ActorRef
 
@@ -67,6 +68,8 @@ async def command(client: Client, *, output: str, actor: str, parent: str, force
     and gets the events of its sources again; it continues in the background if this command is interrupted.
     """
     ref = ActorRef(*split_name(actor), parent)
+    if not ref.name:  # as a template's name, it would select the instances of all templates
+        raise ConfigError("ACTOR: expected a name, got an empty text; is a variable not set?")
     try:
         count, events = await _rebuild_actors(client, ref, force=force, output=output)
     except UnknownAction:

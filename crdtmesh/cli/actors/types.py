@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import sys
+
 import click
 
 
@@ -20,7 +23,8 @@ def command(system: str) -> None:
     from crdtmesh.sdk.errors import DefinitionError
 
     try:
-        found = load_system(system if ":" in system else f"{system}:system")
+        with contextlib.redirect_stdout(sys.stderr):  # what the module prints must not end up in the generated file
+            found = load_system(system if ":" in system else f"{system}:system")
     except DefinitionError as error:
         raise ConfigError(str(error)) from None
     click.echo(declarations(found), nl=False)

@@ -8,12 +8,14 @@ import json
 import secrets
 import shutil
 import tempfile
+from collections.abc import Awaitable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from crdtmesh.cli.support.options import format_option
+from crdtmesh.common.operating_system import handling_signals, termination_signals
 
 if TYPE_CHECKING:
     from crdtmesh.trial.demo import Verdict
@@ -45,10 +47,12 @@ def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
     is_json = output == "json"
     try:
         say = functools.partial(click.echo, err=is_json)
-        verdict = asyncio.run(run(folder, seconds=seconds, seed=seed, say=say, is_watched=not is_json))
+        verdict = asyncio.run(
+            _until_terminated(run(folder, seconds=seconds, seed=seed, say=say, is_watched=not is_json))
+        )
     except StartError as error:
         keep = True
-        click.echo(f"error: {error}", err=True)
+        click.echo(json.dumps({"error": str(error)}) if is_json else f"error: {error}", err=True)
         raise SystemExit(1) from None
     except KeyboardInterrupt:
         click.echo("stopped", err=True)
@@ -62,6 +66,25 @@ def command(output: str, seconds: float, seed: int | None, keep: bool) -> None:
             click.echo(f"data and logs are in {folder}", err=True)
         else:
             shutil.rmtree(folder, ignore_errors=True)
+
+
+async def _until_terminated(demo: Awaitable[Verdict]) -> Verdict:
+    """Runs the demo. On SIGTERM or SIGHUP it stops the nodes and raises `SystemExit`, so that the folder is removed."""
+    task = asyncio.ensure_future(demo)
+    received: list[int] = []
+
+    def end(number: int) -> None:
+        if not received:  # a second cancellation would interrupt the stopping of the nodes
+            received.append(number)
+            task.cancel()
+
+    with handling_signals(asyncio.get_running_loop(), termination_signals(), end):
+        try:
+            return await task
+        except asyncio.CancelledError:
+            if received:
+                raise SystemExit(128 + received[0]) from None
+            raise
 
 
 def _report(verdict: Verdict, output: str, seed: int) -> None:

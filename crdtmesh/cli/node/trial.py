@@ -14,6 +14,7 @@ from typing import Final
 import click
 
 from crdtmesh.cli.node.browser import open_option, open_page
+from crdtmesh.common.operating_system import termination_signals
 
 PORT_DEFAULT: Final = 9970
 
@@ -46,7 +47,7 @@ async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
     from crdtmesh.trial.supervisor import Supervisor
 
     stopped = asyncio.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
+    for number in (signal.SIGINT, *termination_signals()):  # a paused node can't notice that this process has ended
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     click.echo(f"starting {size} nodes on this machine", err=True)
     if importlib.util.find_spec("pycrdt") is None:

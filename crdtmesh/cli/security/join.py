@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import time
 from pathlib import Path
 
@@ -57,7 +58,7 @@ def command(
     up = _command_of(config, granted.local_host, granted.gossip, identity_dir)
     show(
         output,
-        [f"this machine is node {config.name} of cluster {config.cluster}; start it by", f"  {up}"],
+        [f"this machine is node {config.name} of cluster {config.cluster}; start it with", f"  {up}"],
         {
             "name": config.name,
             "cluster": config.cluster,
@@ -101,5 +102,5 @@ def _command_of(config: NodeConfig, host: str, gossip: str, identity_dir: Path |
     if config.cluster != default.cluster:
         parts.append(f"--cluster {config.cluster}")
     if identity_dir is not None and IdentityFolder(identity_dir) != default.identity:
-        parts.append(f"--identity-dir {identity_dir}")
+        parts.append(f"--identity-dir {shlex.quote(str(identity_dir))}")
     return " ".join(parts)

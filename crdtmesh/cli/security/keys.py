@@ -18,10 +18,18 @@ _STEPS: Final = ("add", "use", "remove")
 
 _STORAGE_HEAD: Final = b"# Storage keys: the first one encrypts, all of them decrypt. See docs/operations/storage.md.\n"
 
+
+def _named(context: click.Context, parameter: click.Parameter, path: Path | None) -> Path | None:
+    if path is not None and not path.name:
+        raise click.BadParameter("expected a file, got an empty text; is a variable not set?")
+    return path
+
+
 _storage_option: Final = click.option(
     "--storage",
     metavar="FILE",
     type=click.Path(path_type=Path, dir_okay=False),
+    callback=_named,
     help="A file of storage keys, for --storage-key-file, in place of the gossip keys.",
 )
 
@@ -69,7 +77,7 @@ def rotate(
     if step is None and storage is None:
         raise click.UsageError(f"Missing argument: choose from {', '.join(_STEPS)}.")
     if source is not None and step not in ("add", None):
-        raise IdentityError("--from goes with add only")
+        raise IdentityError("--from can be used only with the step add")
     if storage is not None and step == "remove" and not force:
         raise IdentityError(
             "backups from before the rotation need the old keys, and so does a store until `crdtmesh status` shows "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import secrets
+import shlex
 
 import click
 
@@ -46,7 +47,9 @@ def issue(name: str, role: str, days: int, output: str, **options: object) -> No
     with locked(path):
         entries = read_tokens(path)
         if any(each.name == name for each in entries.values()):
-            raise IdentityError(f"{name!r:.64} has a token; revoke it first: crdtmesh tokens revoke {name:.64}")
+            raise IdentityError(
+                f"{name!r:.64} has a token; revoke it first: crdtmesh tokens revoke {shlex.quote(name)}"
+            )
         write_tokens(path, {**entries, entry.hash: entry})
     show(output, [text], {"name": name, "role": role, "token": text, "expires_s": entry.expires_s})
 

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from crdtmesh.cli.support.client import client_command, fail, seconds, split_name
+from crdtmesh.cli.support.client import client_command, fail, seconds, seconds_or_zero, split_name
+from crdtmesh.cli.support.wrappers import WrapperCommand
 from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.errors import ConfigError
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 TOKEN_VARIABLE: Final = "CRDTMESH_LOCK_TOKEN"  # noqa: S105 - the name of a variable
 
 
-@click.command(name="lock", context_settings={"ignore_unknown_options": True})
+@click.command(name="lock", cls=WrapperCommand)
 @click.argument("name", metavar="[SYSTEM/]NAME")
 @click.argument("command_line", metavar="-- COMMAND [ARGUMENT]...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.option(
@@ -46,7 +47,7 @@ async def command(
     from crdtmesh.sdk.errors import LockLost, LockTaken
 
     system, lock = split_name(name)
-    wait_s = None if wait is None else 0.0 if wait == "0" else seconds("--wait", wait)
+    wait_s = None if wait is None else seconds_or_zero("--wait", wait)
     try:
         async with client.lock(system, lock, ttl=seconds("--ttl", ttl), wait=wait_s) as token:
             code = await _run(command_line, token)

@@ -53,6 +53,9 @@ async def command(
     try:
         # The file holds users' data, so a new one is readable only by its owner.
         os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))
+    except OSError as error:
+        fail(f"{file} can't be opened: {error.strerror}", output=output)
+    try:
         with contextlib.closing(sqlite3.connect(file, isolation_level=None, timeout=0)) as database:
             found = await when_unlocked(start, waiting)
             found.waiting = waiting

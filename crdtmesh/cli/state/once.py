@@ -15,6 +15,7 @@ import contextlib
 import json
 import os
 import secrets
+import shlex
 import shutil
 import signal
 import socket
@@ -26,6 +27,7 @@ import click
 
 from crdtmesh.cli.support.client import client_command, split_name, ttl_s
 from crdtmesh.cli.support.tables import echo
+from crdtmesh.cli.support.wrappers import WrapperCommand
 from crdtmesh.common.operating_system import handling_signals, termination_signals
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
@@ -48,7 +50,7 @@ _RECORD_TIMEOUT_S: Final = 60.0
 _RECORD_RETRY_S: Final = 0.25
 
 
-@click.command(context_settings={"ignore_unknown_options": True})
+@click.command(name="once", cls=WrapperCommand)
 @click.argument("name", metavar="[SYSTEM/]NAME")
 @click.argument("command_line", metavar="-- COMMAND [ARGUMENT]...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.option("--retry", is_flag=True, help="Run the command again if its earlier run failed.")
@@ -57,7 +59,7 @@ _RECORD_RETRY_S: Final = 0.25
     default="30d",
     show_default=True,
     metavar="TIME",
-    help=("How long the claim is remembered, or never to remember it forever."),
+    help=("When the claim expires, such as 12h or 7d, or never."),
 )
 @client_command
 async def command(
@@ -72,6 +74,8 @@ async def command(
     A command that failed runs again only with --retry.
     """
     system, job = split_name(name)
+    if not job:  # all scripts with this mistake would share one claim, and only the first of them would run
+        raise ConfigError("NAME: expected a name, got an empty text; is a variable not set?")
     if shutil.which(command_line[0]) is None:
         raise ConfigError(f"COMMAND: no program {command_line[0]!r:.64} can be run here")
     claims = _Claims(client, system, job, ttl_s(ttl))
@@ -130,10 +134,10 @@ class _Claims:
                 may_be_written = may_be_written or error.outcome == "unknown"
                 if not attempts_left:
                     if may_be_written:
-                        hint = f"if the name stays claimed: crdtmesh state delete {'/'.join(self._key)}"
+                        hint = f"if the name stays claimed: crdtmesh state delete {shlex.quote('/'.join(self._key))}"
                         raise type(error)(f"{error}; {hint}", outcome="unknown") from None
                     raise
-        raise AssertionError("the last try returns or raises")
+        raise AssertionError("the last attempt returns or raises")
 
     async def give_back(self, claim: PlainValue, before: PlainValue) -> None:
         """Restores the value that a claim replaced, if the claim was written and the mesh is reachable."""
@@ -199,9 +203,8 @@ def _tell(name: str, value: object, output: str, *, is_retried: bool) -> None:
         return
     host = str(found.get("by", "somebody")).partition("/")[0]
     if "exit" not in found:
-        hint = (
-            f"; if it never ends: crdtmesh state delete {name.replace('/', f'/{KEY_PREFIX}', 1)}" if is_retried else ""
-        )
+        key = shlex.quote(name.replace("/", f"/{KEY_PREFIX}", 1))
+        hint = f"; if it never ends: crdtmesh state delete {key}" if is_retried else ""
         echo(f"{name} was begun on {host} at {found.get('began')}{hint}", err=True)
     elif found["exit"] == 0:
         echo(f"{name} was done on {host} at {found['ended']}", err=True)

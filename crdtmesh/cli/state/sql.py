@@ -33,11 +33,19 @@ if TYPE_CHECKING:
 _SKIPPED: Final = r'[\s\x00-\x1f\ufeff"]'
 _FORMULA: Final = re.compile(rf"(^|[;\t\r\n])(?={_SKIPPED}{{0,64}}+(?:[-=+@\uff0d\uff1d\uff0b\uff20]|{_SKIPPED}))")
 
+_LEADING_COMMENT: Final = re.compile(r"--.*\n\s*\S")
+
 # String literals and comments, in which a word is not a name.
 _NO_NAMES: Final = re.compile(r"'[^']*'|--.*|/\*(?s:.*?)\*/")
 
 
-@click.command(name="sql")
+class _QueryCommand(click.Command):
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Prefixes a query that begins with a comment with a space, so that it is not taken for an option."""
+        return super().parse_args(ctx, [f" {arg}" if _LEADING_COMMENT.match(arg) else arg for arg in args])
+
+
+@click.command(name="sql", cls=_QueryCommand)
 @click.argument("prefix", metavar="[SYSTEM/][PREFIX]")
 @click.argument("query")
 @client_command

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import difflib
 import json
+import os
 import unicodedata
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -22,12 +22,13 @@ from crdtmesh.cli.support.client import (
     read_input,
     split_name,
     split_prefix,
+    system_name,
     ttl_s,
     type_option,
 )
 from crdtmesh.cli.support.tables import echo, echo_table
 from crdtmesh.cli.support.values import readable, type_of, typed
-from crdtmesh.common.entry_keys import split_entry_key
+from crdtmesh.common.entry_keys import entry_key, split_entry_key
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.entries.json_values import plain_json
@@ -38,9 +39,6 @@ if TYPE_CHECKING:
 
 # Comparing a key costs about 5 µs, and a page of entries is one message.
 KEYS_COMPARED_MAX: Final = 100
-
-# Checking a longer file name would raise an OSError.
-_FILE_NAME_CHARS_MAX: Final = 255
 
 _token_option = click.option(
     "--token",
@@ -85,7 +83,7 @@ async def get(
     session = _session(system, tokens)
     entry = await client.state.get(system, name, type_name, parent=parent, read=read, session=session)
     if entry is None:
-        hint = await _nearest_key(client, system, name, type_name) or other_system(key)
+        hint = await _nearest_key(client, system, name, type_name, parent) or other_system(key)
         fail(f"no state under {system}/{name}{hint}", output=output, outcome="not_applied")
     answer = {**_plain(entry), "token": session.tokens(system)[-1]}
     if entry.expires_at is not None:
@@ -236,7 +234,7 @@ async def batch(
 
     crdtmesh state batch '[["{o7}/lines", "ORSet", "add", "milk"], ["{o7}/total", "PNCounter", "increment", 5]]'
     """
-    named = system or split_name("any")[0]
+    named = system_name(system) or split_name("any")[0]
     text = batch_text(updates)
     check_level("--write", write)
     entries = _batch(parse_json(text), parent)
@@ -260,7 +258,7 @@ def batch_text(updates: str) -> str:
     """
     if updates == "-":
         return read_input()
-    if len(updates) <= _FILE_NAME_CHARS_MAX and Path(updates.removeprefix("@")).is_file():
+    if os.path.isfile(updates.removeprefix("@")):  # `Path.is_file` would raise for a long text
         raise ConfigError(f"JSON: {updates!r:.64} is a file; to read it, use crdtmesh state batch - < FILE")
     return updates
 
@@ -324,18 +322,20 @@ async def _filled_systems(client: Client, system: str) -> str:
     return f"; there are some under {', '.join(others)}" if others else ""
 
 
-async def _nearest_key(client: Client, system: str, name: str, type_name: str) -> str:
+async def _nearest_key(client: Client, system: str, name: str, type_name: str, parent: str) -> str:
     """Returns a hint with the most similar of the system's first keys, or an empty string if none is similar."""
     types: dict[str, list[str]] = {}
     async for entry in client.state.list(system, page_size=KEYS_COMPARED_MAX):
         types.setdefault(entry.key, []).append(entry.type_name)
         if len(types) == KEYS_COMPARED_MAX:
             break
+    if (stored := entry_key(name, parent)) in types:
+        return f" as {type_name}; it is there as {', '.join(types[stored])}"
     if name in types:
-        return f" as {type_name}; it is there as {', '.join(types[name])}"
-    instances = [(key, parent) for key, parent in map(split_entry_key, types) if key == name and parent]
-    if instances:
-        return f"; did you mean '{system}/{visible(name)}' --parent '{visible(instances[0][1])}'?"
+        return "; did you mean the entry without --parent?"
+    templates = [template for key, template in map(split_entry_key, types) if key == name and template]
+    if templates:
+        return f"; did you mean '{system}/{visible(name)}' --parent '{visible(templates[0])}'?"
     for each in types:
         if unicodedata.normalize("NFC", each) == unicodedata.normalize("NFC", name):
             letters = "".join(letter if letter.isascii() else f"\\U{ord(letter):08x}" for letter in visible(each))

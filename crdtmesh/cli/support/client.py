@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import json
+import math
 import os
 import re
 import sys
@@ -39,6 +40,7 @@ _SHOWN_WHOLE: Final = 64
 _TYPOGRAPHIC: Final = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u00ab\u00bb"
 
 _NEGATIVE: Final = re.compile(r"-[\d.].*")
+_ZERO: Final = re.compile(r"0+(\.0+)? ?(ms|s|m|h|d)?")
 
 
 parent_option: Final = click.option(
@@ -149,20 +151,44 @@ def is_system(text: str) -> bool:
     return text.find("/") == len(text) - 1 > 0
 
 
+def system_name(text: str) -> str:
+    """Returns the system that an argument names. It may be written `depot/`, as other commands require."""
+    return text[:-1] if is_system(text) else text
+
+
 def other_system(name: str) -> str:
     """Returns a hint on how to name a system if the name has none, and otherwise an empty string."""
     return "" if "/" in name else f"; in another system it is SYSTEM/{visible(name)}"
+
+
+def load_json(text: str) -> Any:
+    """Like `json.loads`, but does not turn a number such as `12e4567`, probably a hexadecimal id, into infinity.
+
+    Raises:
+        ConfigError: the text is JSON with such a number.
+    """
+    too_large = []
+
+    def number(written: str) -> float:
+        if math.isinf(parsed := float(written)):
+            too_large.append(written)  # reported later, because the whole text may turn out not to be JSON
+        return parsed
+
+    value = json.loads(text, parse_float=number)
+    if too_large:
+        raise ConfigError(f"""{too_large[0]:.64} is too large for a number; a text is written '"{too_large[0]:.64}"'""")
+    return value
 
 
 def parse_json(text: str) -> Any:
     """Parses an argument as JSON.
 
     Raises:
-        ConfigError: the text is not valid JSON; the message shows where.
+        ConfigError: the text is not valid JSON, or has a number that is out of range; the message shows where.
     """
     bare = text.removeprefix(MARK)
     try:
-        return json.loads(bare)
+        return load_json(bare)
     except json.JSONDecodeError as error:
         if len(bare) <= _SHOWN_WHOLE and "\n" not in bare:
             if bare.lstrip().startswith("{") and '"' not in bare:
@@ -189,13 +215,18 @@ def seconds(option: str, text: str) -> float:
         raise ConfigError(f"{option}: {error}") from None
 
 
+def seconds_or_zero(option: str, text: str) -> float:
+    """Like `seconds`, but also accepts zero, with or without a unit."""
+    return 0.0 if _ZERO.fullmatch(text.strip()) else seconds(option, text)
+
+
 def ttl_s(text: str | None) -> float | None:
     """Parses `--ttl` into seconds. Returns None if it is absent, and 0 for `never`.
 
     Raises:
         ConfigError: the duration is invalid; the message names the expected format.
     """
-    return None if text is None else 0 if text == "never" else seconds("--ttl", text)
+    return None if text is None else 0 if text.strip().lower() == "never" else seconds("--ttl", text)
 
 
 async def _call(

@@ -8,7 +8,7 @@ from typing import Final
 
 import click
 
-from crdtmesh.cli.support.client import seconds
+from crdtmesh.cli.support.client import seconds_or_zero
 from crdtmesh.errors import ConfigError
 
 at_option: Final = click.option(
@@ -18,7 +18,6 @@ delay_option: Final = click.option(
     "--delay", metavar="TIME", help="Run it after this delay: 90 (seconds), 15m, 12h, 7d."
 )
 
-_ZERO: Final = re.compile(r"0+(\.0+)? ?(ms|s|m|h|d)?")
 _UTC_SUFFIX: Final = re.compile(r" ?(UTC|GMT|Z)$")
 
 # `fromisoformat` takes any character between the date and the time, so it would read some Unix times as dates.
@@ -42,7 +41,7 @@ def parse_due(at: str | None, delay: str | None) -> tuple[datetime | None, float
 def _parse_delay(text: str) -> float:
     from crdtmesh.sdk.transport.times import DELAY_S_MAX
 
-    delay_s = 0.0 if _ZERO.fullmatch(text.strip()) else seconds("--delay", text)
+    delay_s = seconds_or_zero("--delay", text)
     if delay_s > DELAY_S_MAX:
         raise ConfigError(f"--delay: expected at most {DELAY_S_MAX / 86_400:g}d, got {text!r:.64}; use --at instead")
     return delay_s

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crdtmesh.cli.support.client import parse_json
+from crdtmesh.cli.support.client import load_json, parse_json
 from crdtmesh.common.text_files import MARK
 from crdtmesh.sdk.entries.json_values import shown
 
@@ -42,7 +42,7 @@ def typed(text: str) -> Any:
     """
     bare = text.removeprefix(MARK)
     try:
-        return json.loads(bare)
+        return load_json(bare)
     except json.JSONDecodeError:
         if bare.strip() and not bare.lstrip().startswith(_JSON_BEGINS) and not _QUOTED.fullmatch(bare.strip()):
             if wrapper := _wrapper_of_json(bare.strip()):
