@@ -235,7 +235,7 @@ class NodeConfig:
             raise ConfigError(f"drain_timeout_s: expected 0 to 600 seconds, got {self.drain_timeout_s}")
         _check_actors(self.actors, is_reloaded=self.reload)
         for address in self.join:
-            split_address("join", address)
+            _check_join(address)
         for network in self.callback_allow:
             try:
                 AllowedNetwork.parse(network)
@@ -359,6 +359,16 @@ def nearest(word: str, known: list[str]) -> str:
     """Returns a "did you mean" clause for a misspelled word. If nothing is close, it lists all known words instead."""
     close = difflib.get_close_matches(word, known, n=1, cutoff=0.7)
     return f"did you mean {close[0]!r}?" if close else f"known: {', '.join(sorted(known))}"
+
+
+def _check_join(address: str) -> None:
+    host, _ = split_address("join", address)
+    try:
+        host.encode("idna")  # as the resolver does
+    except UnicodeError:
+        raise ConfigError(
+            f"join: {host!r:.64} is not a host name; expected 1 to 63 printable characters before each dot"
+        ) from None
 
 
 def split_address(key: str, address: str) -> tuple[str, int]:

@@ -99,3 +99,11 @@ def test_invalid_durability_mode_is_refused() -> None:
 def test_ipv6_address_without_brackets_gets_a_corrected_example() -> None:
     with pytest.raises(ConfigError, match=r"for example \[fd00::10\]:7946"):
         NodeConfig(join=("fd00::7:7946",))
+
+
+@pytest.mark.parametrize("host", [".mesh.example", "mesh..example", f"{'x' * 64}.example"])
+def test_join_name_that_dns_cannot_encode_is_refused(host: str) -> None:
+    # The first is what `$POD.mesh.example` gives if the variable is not set.
+    with pytest.raises(ConfigError, match=r"join: .* is not a host name"):
+        NodeConfig(join=("10.0.0.1:7946", f"{host}:7946"))
+    assert NodeConfig(join=("mesh.example.:7946", "_gossip._udp.mesh:1", "küche.example:7946"))
