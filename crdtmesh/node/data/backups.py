@@ -121,7 +121,8 @@ def restore(file: Path, directory: Path, *, node: str, cluster: str, keys: Stora
         OSError: the file can't be read, or the directory can't be written.
     """
     path = directory / DATABASE_NAME
-    left = {directory / LOCK_NAME, *drafts_of(path, COPY), *drafts_of(path, EMPTY)}
+    # The root of an empty ext4 volume has `lost+found`.
+    left = {directory / LOCK_NAME, directory / "lost+found", *drafts_of(path, COPY), *drafts_of(path, EMPTY)}
     is_new, had_database = not directory.exists(), DatabaseNote.read(directory) is not None
     if not is_new and (path.exists() if had_database else {*directory.iterdir()} - left):
         raise StoreExists(f"data directory {directory} is not empty; name another by --data-dir, or move it away")

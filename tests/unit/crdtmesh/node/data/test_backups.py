@@ -160,3 +160,13 @@ def test_a_restored_node_knows_the_peers_that_were_on_no_list_yet(tmp_path: Path
     store.close()
     assert row.data is not None
     assert PeersRow("", frozenset(others)) == PeersRow.of(row.data)
+
+
+def test_restore_accepts_the_root_of_a_new_volume(directory: Path, tmp_path: Path) -> None:
+    back_up(directory, tmp_path / "backup")
+    (tmp_path / "volume/lost+found").mkdir(parents=True)
+    restore(tmp_path / "backup", tmp_path / "volume", node="a", cluster="c")
+
+    store, replica = opened(tmp_path / "volume", "a")
+    store.close()
+    assert 5 == replica.read(KEY).value()
