@@ -94,7 +94,8 @@ class Authority:
         own = [one for one in found if one.public_key() == private.public_key()]
         if not isinstance(private, ec.EllipticCurvePrivateKey) or not own:
             raise IdentityError("the authority's key is not the one of its certificate")
-        return cls(own[0], private)
+        # A renewed authority may have kept its key. Its old certificate would shorten everything that it signs.
+        return cls(max(own, key=lambda one: one.not_valid_after_utc), private)
 
     @property
     def certificate(self) -> bytes:
@@ -129,7 +130,8 @@ class Authority:
             The certificate, in PEM. It never outlives the authority.
 
         Raises:
-            IdentityError: the request is malformed, is not signed by its own key, or has no P-256 key.
+            IdentityError: the request is malformed, is not signed by its own key, or has no P-256 key; or the authority
+                has expired.
         """
         try:
             found = x509.load_pem_x509_csr(pem(request))
@@ -141,6 +143,11 @@ class Authority:
         if not found.is_signature_valid:
             raise IdentityError("the signing request is not signed by its own key")
         end = min(now + dt.timedelta(days=days), self._certificate.not_valid_after_utc)
+        if self._certificate.not_valid_after_utc <= now:
+            raise IdentityError(
+                f"the authority's certificate expired on {end:%Y-%m-%d %H:%M} UTC by this machine's clock; to replace "
+                "it, see docs/operations/security.md"
+            )
         is_node = name.role == "node"
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if is_node else [])]
         alternatives: list[x509.GeneralName] = [x509.UniformResourceIdentifier(name.uri)]

@@ -131,3 +131,20 @@ def test_generated_file_is_loadable_by_tls(authority: Authority, tmp_path: Path)
     file.write_bytes(request.bundle(Authority.new("home", now=now).sign(request.signing_request, KITCHEN, now=now)))
 
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(file)
+
+
+@pytest.mark.parametrize("late", [dt.timedelta(minutes=1), dt.timedelta(days=1)])
+def test_expired_authority_refuses_to_sign(late: dt.timedelta) -> None:
+    short = Authority.new("home", now=NOW, days=1)
+
+    with pytest.raises(IdentityError, match="authority's certificate expired on 2030-01-02"):
+        short.sign(new_request("x").signing_request, KITCHEN, now=NOW + dt.timedelta(days=1) + late)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_authority_renewed_with_its_key_signs_beyond_the_old_expiry(order: int) -> None:
+    old = Authority.new("home", now=NOW, days=10)
+    new = Authority.new("home", now=NOW, key=old.key)
+    loaded = Authority.load(b"".join([old.certificate, new.certificate][::order]), old.key)
+
+    assert NOW + dt.timedelta(days=365) == expiry(loaded.sign(new_request("x").signing_request, KITCHEN, now=NOW))
