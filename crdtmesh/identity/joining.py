@@ -83,6 +83,7 @@ class JoinServer:
         cluster: the cluster for which certificates are issued.
         gossip: returns the current HOST:PORT that new nodes should contact.
         is_member: whether a name is in the membership table.
+        authority, gossip_keys: the files that this node uses, if they are not those of `folder`.
     """
 
     def __init__(
@@ -94,11 +95,15 @@ class JoinServer:
         cluster: str,
         gossip: Callable[[], str],
         is_member: Callable[[str], bool],
+        authority: Path | None = None,
+        gossip_keys: Path | None = None,
     ) -> None:
         self.redeemed = 0
         self.refused = 0
         self._folder = folder
         self._files = certificate, certificate_key
+        self._authority_file = authority or folder.authority
+        self._gossip_keys_file = gossip_keys or folder.gossip_keys
         self._cluster = cluster
         self._gossip = gossip
         self._is_member = is_member
@@ -199,7 +204,7 @@ class JoinServer:
         await _send(writer, answer)
 
     def _authority(self) -> Authority:
-        return Authority.load(self._folder.authority.read_bytes(), read_secret(self._folder.authority_key))
+        return Authority.load(self._authority_file.read_bytes(), read_secret(self._folder.authority_key))
 
     def _grant(self, asked: dict[str, Any]) -> dict[str, str]:
         number, secret, name, request = (asked.get(key) for key in ("id", "secret", "name", "request"))
@@ -219,8 +224,8 @@ class JoinServer:
         certificate = authority.sign(str(request).encode(), holder, now=now)
         granted = {
             "certificate": certificate.decode(),
-            "authority": pem(self._folder.authority.read_bytes()).decode(),
-            "gossip_keys": decode(read_secret(self._folder.gossip_keys)),
+            "authority": pem(self._authority_file.read_bytes()).decode(),
+            "gossip_keys": decode(read_secret(self._gossip_keys_file)),
             "cluster_secret": decode(read_secret(self._folder.cluster_secret)),
             "cluster": self._cluster,
             "gossip": self._gossip(),
@@ -333,7 +338,7 @@ def _issued(folder: IdentityFolder) -> frozenset[str]:
     if not folder.issued.exists():
         return frozenset()
     names = set()
-    for line in folder.issued.read_text().splitlines():
+    for line in folder.issued.read_bytes().splitlines():
         with contextlib.suppress(ValueError, KeyError, TypeError):
             names.add(json.loads(line)["name"])
     return frozenset(names)

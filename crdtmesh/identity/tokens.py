@@ -71,10 +71,9 @@ def read_tokens(path: Path) -> dict[str, TokenEntry]:
     if not path.exists():
         return {}
     try:
-        entries = [_entry(item) for item in json.loads(read_secret(path))]
+        return {entry.hash: entry for entry in map(_entry, json.loads(read_secret(path)))}
     except (ValueError, TypeError, KeyError):
         raise IdentityError(f"{path} is no list of tokens; write it by crdtmesh tokens") from None
-    return {entry.hash: entry for entry in entries}
 
 
 def write_tokens(path: Path, entries: Mapping[str, TokenEntry]) -> None:

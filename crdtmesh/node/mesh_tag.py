@@ -1,8 +1,8 @@
 """The gossip tag `mesh`, at most 200 bytes, which marks a member of a Serf cluster as a node of this mesh.
 
 The tag is text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT;g=PORT`. CLUSTER is a hash of the
-cluster's name, so two meshes that share a gossip network never replicate to each other. START is the start id, which is
-new for each run. Optional flags follow:
+cluster's name and secret, so two meshes that share a gossip network never replicate to each other. START is the start
+id, which is new for each run. Optional flags follow:
 
 - `;r=1`: the node's disk has failed.
 - `;b=1`, `;k=1`, `;w=1`, `;o=1`: abilities that earlier versions lack.

@@ -4,8 +4,8 @@ The start opens the store first, so that an unusable store is rejected before an
 the state, starts the links and the gRPC endpoint, joins the gossip membership, which makes the node known to others,
 and starts the HTTP endpoint.
 
-The stop runs in reverse: new calls are rejected, calls in flight finish, the leave is announced, and then everything is
-closed and the disk is synced.
+The stop runs in reverse: running jobs finish, new calls are rejected, calls in flight finish, the leave is announced,
+and then everything is closed and the disk is synced.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from crdtmesh.links import Channel, CloseReason, LinkIdentity, LinkManager, Link
 from crdtmesh.node import phases, views
 from crdtmesh.node.actors.announcer import Announcer, log_refusal
 from crdtmesh.node.actors.own_actors import OwnActors
+from crdtmesh.node.background import start_task
 from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import missed_data
@@ -130,7 +131,7 @@ class Node:
         await self._stop_requested.wait()
 
     def reload(self) -> None:
-        """Reads certificates, keys, tokens and policies again."""
+        """Reloads certificates, gossip and storage keys, tokens and policies."""
         self._security.reload()
         self._storage.reload_keys()
 
@@ -179,7 +180,7 @@ class Node:
             staying = heirs(self._voters, self._membership.peers())
             await counter_rights.transfer_rights(self._engine, staying, wall_ms=wall_clock_ms())
 
-    # --- addresses, for the starter of the node
+    # --- addresses, for the code that starts the node
 
     @property
     def gossip_address(self) -> str:
@@ -324,7 +325,7 @@ class Node:
         self._engine = Engine(replica, runtime, write=storage.store.write, send=self._send)
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)
-        self._closing.callback(asyncio.create_task(storage.watch(self._engine, self._store_lost), name="store").cancel)
+        self._closing.callback(start_task(storage.watch(self._engine, self._store_lost), name="store").cancel)
         self._memory = MemoryWatch((config.memory_mb_max << 20) or default_bytes_max(), self._engine.relieve)
         self._memory.start()
         self._closing.callback(self._memory.stop)

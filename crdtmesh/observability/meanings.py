@@ -78,6 +78,10 @@ link.callback_failed http.failed callback.failed editor.failed document.failed
     of one [document](guides/editors.md).
   > Report the traceback.
 
+task.failed
+    A background task hit an internal error and has ended. The node continues without it; `task` names it.
+  > Restart the node, and report the traceback.
+
 loop.stalled
     The event loop stalled for half a second or more. A low `cpu_s` means that the machine gave the node no processor
     time.

@@ -280,3 +280,12 @@ def test_greeting_that_arrives_before_the_server_reads_is_handled(
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(scenario())
+
+
+async def test_damaged_line_in_the_list_of_certificates_hides_no_other_line(host: Host) -> None:
+    host.members.clear()
+    host.folder.issued.write_bytes(b"\xef\xbb\xbf" + host.folder.issued.read_bytes() + b"\xff\xc3\n")
+
+    assert b"keys" == (await redeem(host.invite(), "hall", new_request("hall"))).gossip_keys
+    with pytest.raises(IdentityError, match="refuses"):
+        await redeem(host.invite(), "kitchen", new_request("kitchen"))

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from crdtmesh.node.background import end_task, start_task
 from crdtmesh.observability import logs
 
 _LOG = logging.getLogger(__name__)
@@ -80,7 +81,7 @@ class HostProcess:
 
     def start(self) -> None:
         """Starts the child, and restarts it whenever it exits, unless `on_refused` is called."""
-        self._task = asyncio.create_task(self._supervise(), name="host-process")
+        self._task = start_task(self._supervise(), name="host-process")
 
     async def tried(self) -> None:
         """Waits until the first child has imported its actors, has exited, or has failed to start."""
@@ -107,9 +108,7 @@ class HostProcess:
         """
         if self._task is None:
             return
-        self._task.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await self._task
+        await end_task(self._task)
         self._close_held()
         child = self._child
         if child is None or child.returncode is not None:

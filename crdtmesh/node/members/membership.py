@@ -20,6 +20,7 @@ import gossip
 from crdtmesh.config.settings import NodeConfig, how_to_set, split_address
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.links import CloseReason, PeerAddress
+from crdtmesh.node.background import end_task, start_task
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lags import QUERY, Lags
 from crdtmesh.node.members.own_address import addresses, guess_address, successor
@@ -96,8 +97,8 @@ class Membership:
             raise StartError(f"{error}; set another by {how_to_set('gossip_port')}") from None
         except gossip.GossipError as error:
             raise StartError(str(error)) from None
-        self._reader = asyncio.create_task(self._read(events), name="membership")
-        self._monitor_task = asyncio.create_task(self._monitor(), name="own address")
+        self._reader = start_task(self._read(events), name="membership")
+        self._monitor_task = start_task(self._monitor(), name="own address")
         self._on_change()
 
     def went_read_only(self) -> None:
@@ -130,11 +131,11 @@ class Membership:
     async def aclose(self) -> None:
         """Leaves, and closes the sockets."""
         self._lags.close()
-        await _end(self._monitor_task)  # first, because it may be about to restart discovery
+        await end_task(self._monitor_task)  # first, because it may be about to restart discovery
         if self._reader is not None:
             await self._agent.leave()
         await self._agent.close()
-        await _end(self._reader)
+        await end_task(self._reader)
 
     @property
     def address(self) -> str:
@@ -323,13 +324,6 @@ class Membership:
         if self._remembered is not None:
             own = self._config.name
             self._remembered.note((each.name, str(each.endpoint)) for each, _ in self._present() if each.name != own)
-
-
-async def _end(task: asyncio.Task[None] | None) -> None:
-    if task is not None:
-        task.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await task
 
 
 def _agent_config(

@@ -19,6 +19,7 @@ from typing import Final
 import gossip
 from crdtmesh.config.settings import split_address
 from crdtmesh.errors import ConfigError
+from crdtmesh.node.background import end_task, start_task
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import PEERS, NodeFiles
 
@@ -57,11 +58,8 @@ class RememberedPeers:
 
     async def close(self) -> None:
         """Cancels a pending write."""
-        if self._task is not None:
-            self._task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._task
-            self._task = None
+        await end_task(self._task)
+        self._task = None
 
     def note(self, peers: Iterable[tuple[str, str]]) -> None:
         """Schedules a write of these peers (name, address). An empty list leaves the stored peers unchanged."""
@@ -69,7 +67,7 @@ class RememberedPeers:
         if wanted and not self._is_forgotten:
             self._wanted = wanted
             if wanted != self._written and (self._task is None or self._task.done()):
-                self._task = asyncio.get_running_loop().create_task(self._write_soon(), name="remembered peers")
+                self._task = start_task(self._write_soon(), name="remembered peers")
 
     async def forget(self) -> None:
         """Deletes the cache and stops writing it, because this node leaves permanently."""

@@ -24,6 +24,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
+from crdtmesh.node.background import start_task
 from crdtmesh.node.rights.counter_rights import held
 from crdtmesh.observability import logs
 from crdtmesh.persistence.node_files import RUNS, NodeFiles
@@ -114,7 +115,7 @@ class OwnRights:
         self._wanted = asyncio.Event()
         rights = held(engine.replica, set(earlier))
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
-        self._recovery = asyncio.create_task(self._keep_taking_back(), name="rights")
+        self._recovery = start_task(self._keep_taking_back(), name="rights")
 
     def want(self) -> None:
         """Starts the recovery if it has not started. Called when an update lacks rights."""

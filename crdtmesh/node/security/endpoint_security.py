@@ -49,6 +49,8 @@ class EndpointSecurity:
         self._certificate = certificate
         self.http_context: ssl.SSLContext | None = None
         self._newest: ssl.SSLContext | None = None
+        # The contents of the authority, certificate and key files. A thread of gRPC reads this attribute.
+        self._grpc_files = (b"", b"", b"")
         self._tokens: Mapping[str, TokenEntry] = {}
         self.warnings: list[str] = []
         is_exposed = not is_loopback(config.api_address)
@@ -75,7 +77,9 @@ class EndpointSecurity:
         self.access.has_loopback = config.api_loopback and is_exposed
         if self._is_guarded:
             self._tokens = read_tokens(config.identity.tokens)
-            self.http_context = self._newest = self._http_context()
+            self.reload_certificates()
+            assert self._newest is not None
+            self.http_context = self._newest
             # A CA can't be removed from a context, and the server keeps its first context. So each handshake switches
             # to the newest context.
             self.http_context.sni_callback = self._renew
@@ -92,14 +96,11 @@ class EndpointSecurity:
             return None
         import grpc
 
-        seen = self._certificate_bytes()
+        seen = self._grpc_files
 
         def renewed() -> Any:
             nonlocal seen
-            try:
-                now = self._certificate_bytes()
-            except (OSError, UnreadableText):  # probably being replaced; keep the current certificate
-                return None
+            now = self._grpc_files
             if now == seen:
                 return None
             seen = now
@@ -132,13 +133,16 @@ class EndpointSecurity:
         self.access.policies = Policies.load(self._config.identity.policies)
 
     def reload_certificates(self) -> None:
-        """Reloads the certificates for new HTTP connections. The gRPC server reloads its own.
+        """Reloads the certificates for new HTTP and gRPC connections.
 
         Raises:
             IdentityError: a file can't be used; the certificates read before stay in force.
         """
         if self._is_guarded:
-            self._newest = self._http_context()
+            try:
+                self._newest, self._grpc_files = self._http_context(), self._certificate_bytes()
+            except (OSError, UnreadableText) as error:
+                raise IdentityError(f"{self._certificate} can't be used: {error}") from None
 
     @property
     def _asks_for_certificates(self) -> bool:
@@ -154,10 +158,7 @@ class EndpointSecurity:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         assert self._certificate is not None
         trusted = self._authority if self._asks_for_certificates else None
-        try:
-            load_files(context, self._certificate, self._config.certificate_key, trusted)
-        except (OSError, UnreadableText) as error:
-            raise IdentityError(f"{self._certificate} can't be used: {error}") from None
+        load_files(context, self._certificate, self._config.certificate_key, trusted)
         if self._asks_for_certificates:
             # The certificate is optional in TLS, because health probes have none. All other paths require it.
             context.verify_mode = ssl.CERT_OPTIONAL

@@ -29,6 +29,7 @@ from crdtmesh.identity.keys import encode_keys, read_keys
 from crdtmesh.identity.names import Name
 from crdtmesh.links.security import is_loopback
 from crdtmesh.links.tls import TlsLinks
+from crdtmesh.node.background import start_task
 from crdtmesh.node.data.location import data_elsewhere
 from crdtmesh.node.mesh_tag import cluster_hash
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
@@ -50,6 +51,9 @@ EXPIRY_WARNING_DAYS: Final = 30
 WATCH_INTERVAL_S: Final = 2.0
 
 SECRET_SIZE_BYTES_MIN: Final = 16
+
+# A file's modification time, size and inode; None if the file is missing.
+_FileState = tuple[int, int, int] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,9 +77,9 @@ class _Files:
             _given_or_there(None, folder.cluster_secret),
         )
 
-    def state(self) -> list[tuple[int, int, int] | None]:
-        """Returns a value that changes whenever one of the files, other than the cluster secret, is replaced."""
-        return [_state(path) for path in (self.authority, self.certificate, self.certificate_key, self.gossip_keys)]
+    def watched(self) -> list[Path]:
+        """Returns the files that are reloaded when they change: all that are used, except for the cluster secret."""
+        return list(filter(None, (self.authority, self.certificate, self.certificate_key, self.gossip_keys)))
 
 
 class NodeSecurity:
@@ -100,7 +104,7 @@ class NodeSecurity:
         self._ends: dt.datetime | None = None
         self._authority_ends: dt.datetime | None = None
         self._files = _Files(None, None, None, None, None)
-        self._seen: object = None
+        self._seen: dict[Path, _FileState] = {}
         # Pending reloads. A file that can't be read stays here and is retried at the next check.
         self._unread: dict[str, Callable[[], None]] = {}
         self._watch: asyncio.Task[None] | None = None
@@ -184,7 +188,7 @@ class NodeSecurity:
         """
         config, self._trust_changed = self._config, trust_changed
         if not config.insecure:
-            self._watch = asyncio.create_task(self.watch(), name="identity")
+            self._watch = start_task(self.watch(), name="identity")
         if self.links is None or not config.identity.authority_key.exists():
             return
         from crdtmesh.identity.joining import JoinServer
@@ -197,6 +201,8 @@ class NodeSecurity:
             cluster=config.cluster,
             gossip=gossip_address,
             is_member=is_member,
+            authority=self._files.authority,
+            gossip_keys=self._files.gossip_keys,
         )
         try:
             self._join_port = await self._joining.start(config.bind, config.join_port)
@@ -208,7 +214,7 @@ class NodeSecurity:
         self._gossip_address = gossip_address
 
     async def aclose(self) -> None:
-        """Ends the watch of the files, and closes the port for invitations."""
+        """Stops watching the files, and closes the invitation port."""
         if self._watch is not None:
             self._watch.cancel()
         if self._joining is not None:
@@ -235,7 +241,7 @@ class NodeSecurity:
             with contextlib.suppress(OSError):  # too many open files; the next check retries
                 if self._state() != self._seen:
                     self.reload()
-            self._read(is_told=False)
+            self._read(logs_errors=False)
             self.access.recheck()
 
     def reload(self) -> None:
@@ -246,16 +252,16 @@ class NodeSecurity:
             "gossip_keys": self._reload_keys,
             "tokens": self.endpoints.reload_tokens,
             "policies": self.endpoints.reload_policies,
-            "endpoint_certificates": self.endpoints.reload_certificates,
+            "endpoint_certificates": self._reload_endpoint_certificates,
         }
-        self._read(is_told=True)
+        self._read(logs_errors=True)
 
-    def _read(self, *, is_told: bool) -> None:
+    def _read(self, *, logs_errors: bool) -> None:
         for what, read in list(self._unread.items()):
             try:
                 read()
             except (MeshError, gossip.ConfigError, OSError) as error:
-                if is_told:
+                if logs_errors:
                     logs.event(_LOG, logging.ERROR, "identity.not_reloaded", what=what, reason=str(error))
             else:
                 del self._unread[what]
@@ -269,11 +275,13 @@ class NodeSecurity:
             write_secret(self._files.gossip_keys, encode_keys(self.keyring.keys), replaces=True)
         except IdentityError as error:
             logs.event(_LOG, logging.ERROR, "identity.keys_not_kept", reason=str(error))
-        self._seen = self._state()
+        else:
+            # Only this file is marked as read, because another file may have changed since the last check.
+            self._seen[self._files.gossip_keys] = _state(self._files.gossip_keys)
 
-    def _state(self) -> object:
+    def _state(self) -> dict[Path, _FileState]:
         """Returns a value that changes whenever one of the watched files changes."""
-        return self._files.state(), [_state(path) for path in self.endpoints.paths()]
+        return {path: _state(path) for path in (*self._files.watched(), *self.endpoints.paths())}
 
     def _reload_certificates(self) -> None:
         if self.links is None:
@@ -283,6 +291,12 @@ class NodeSecurity:
         self._read_expiry()
         if before != self._trusted:
             self._trust_changed()
+
+    def _reload_endpoint_certificates(self) -> None:
+        # Only the links check that the certificate is this node's, is trusted and has not expired.
+        if "certificates" in self._unread:
+            raise IdentityError("the endpoints keep their certificate, because the new files were rejected")
+        self.endpoints.reload_certificates()
 
     def _reload_keys(self) -> None:
         keyring, path = self.keyring, self._files.gossip_keys
@@ -370,9 +384,9 @@ def _read_cluster_secret(path: Path) -> bytes:
     return secret
 
 
-def _state(path: Path | None) -> tuple[int, int, int] | None:
+def _state(path: Path) -> _FileState:
     try:
-        found = path.stat() if path is not None else None
+        found = path.stat()
     except OSError:
         return None
-    return None if found is None else (found.st_mtime_ns, found.st_size, found.st_ino)
+    return found.st_mtime_ns, found.st_size, found.st_ino

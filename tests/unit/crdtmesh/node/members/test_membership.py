@@ -119,3 +119,19 @@ async def test_own_address_check_survives_too_many_open_files(tmp_path: Path, mo
 
     assert "own address" in {task.get_name() for task in asyncio.all_tasks()}
     await node.aclose()
+
+
+async def test_failed_background_task_is_logged_at_once_and_does_not_prevent_the_leave(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(membership, "addresses", lambda: 1 / 0)
+    config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
+    node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
+    await node.start()
+    await asyncio.sleep(0.01)
+    logged = caplog.text
+    await node.aclose()
+
+    assert "task.failed" in logged
+    assert "ZeroDivisionError" in logged
+    assert ["left"] == [member.state for member in node.members({})]

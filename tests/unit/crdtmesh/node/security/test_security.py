@@ -1,21 +1,30 @@
 """Which files secure a node, and which starts are refused."""
 
 import asyncio
+import contextlib
 import datetime as dt
+import json
 import os
 import resource
 import secrets
+import socket
+import ssl
+import time
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import grpc
 import pytest
 from click.testing import CliRunner
 
 from crdtmesh.cli.main import cli
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
+from crdtmesh.identity.authority import fingerprint, new_request
 from crdtmesh.identity.errors import IdentityError
+from crdtmesh.identity.invitations import InvitationBook, Token
+from crdtmesh.identity.joining import redeem
 from crdtmesh.identity.keys import parse_keys
 from crdtmesh.node.security import security
 from crdtmesh.node.security.security import EXPIRY_WARNING_DAYS, NodeSecurity
@@ -308,3 +317,106 @@ async def test_own_ports_include_the_invitation_port_once_it_is_open(machine: Ma
         assert {1, 2, 3, 4, secured._join_port} == own_ports(node, secured.listeners)
     finally:
         await secured.aclose()
+
+
+async def test_invited_machine_gets_the_files_that_the_settings_name(machine: Machine, tmp_path: Path) -> None:
+    machine.whole()
+    other = Machine(tmp_path / "other")
+    other.run("keys generate")
+    keys, authority = other.folder / "gossip.keys", (machine.folder / "authority.pem").rename(tmp_path / "ca.pem")
+    node = machine.node(gossip_keys=keys, authority=authority)
+    await node.start(lambda: "127.0.0.1:1", lambda _: False, trust_changed=lambda: None)
+    ends_s = int(time.time()) + 60
+    book = InvitationBook(machine.folder / "invitations.json")
+    book.add(number=bytes(8), secret=bytes(16), uses=1, expires_s=ends_s, name="", now_s=time.time())
+    token = Token(
+        address=node.listeners[0].removeprefix("join "),
+        fingerprint=fingerprint(authority.read_bytes()),
+        cluster="crdtmesh",
+        id=bytes(8).hex(),
+        secret=bytes(16).hex(),
+        expires_s=ends_s,
+    )
+    try:
+        granted = await redeem(token, "hall", new_request("hall"))
+    finally:
+        await node.aclose()
+
+    assert (keys.read_bytes(), authority.read_bytes()) == (granted.gossip_keys, granted.authority)
+
+
+async def test_saving_gossip_keys_does_not_hide_a_change_of_another_file(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(security, "WATCH_INTERVAL_S", 0.001)
+    machine.whole()
+    machine.run("tokens issue till --role client")
+    node = machine.node(api_bind=EXPOSED)
+    machine.run("tokens revoke till")
+    node.keys_changed()
+    watch = asyncio.create_task(node.watch())
+    async with asyncio.timeout(3):
+        while node.endpoints._tokens:  # noqa: ASYNC110 - there is no event to wait for
+            await asyncio.sleep(0.001)
+    watch.cancel()
+
+
+def test_token_file_with_a_list_for_a_hash_is_not_reloaded(machine: Machine, caplog: pytest.LogCaptureFixture) -> None:
+    machine.whole()
+    machine.run("tokens issue till --role client")
+    node, file = machine.node(api_bind=EXPOSED), machine.folder / "tokens.json"
+    (entry,) = json.loads(file.read_bytes())
+    file.write_text(json.dumps([{**entry, "hash": [entry["hash"]]}]))
+    node.reload()
+
+    assert "identity.not_reloaded" in caplog.text
+    assert ["till"] == [each.name for each in node.endpoints._tokens.values()]
+
+
+def _http_certificate(server: ssl.SSLContext) -> str:
+    """Returns the fingerprint of the certificate that a server presents in an in-memory handshake."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    here, there = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = context.wrap_bio(here, there), server.wrap_bio(there, here, server_side=True)
+    for end in ends * 3:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+    return fingerprint(ssl.DER_cert_to_PEM_cert(ends[0].getpeercert(binary_form=True)).encode())
+
+
+def _grpc_certificate(port: int) -> str:
+    """Returns the fingerprint of the certificate that a gRPC server on loopback presents."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.set_alpn_protocols(["h2"])
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", port), timeout=10)) as connection:
+        return fingerprint(ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True)).encode())
+
+
+async def test_endpoints_keep_their_certificate_until_a_valid_one_replaces_it(machine: Machine, tmp_path: Path) -> None:
+    machine.whole()
+    other = Machine(tmp_path / "other")
+    other.whole()
+    node, own = machine.node(api_bind=EXPOSED), machine.folder / "nodes/kitchen.pem"
+    server = grpc.aio.server()
+    port = server.add_secure_port("127.0.0.1:0", node.endpoints.grpc_credentials())
+    await server.start()
+
+    async def presented() -> set[str]:
+        of_grpc = await asyncio.to_thread(_grpc_certificate, port)
+        return {of_grpc, _http_certificate(node.endpoints.http_context)}
+
+    try:
+        first = fingerprint(own.read_bytes())
+        own.write_bytes((other.folder / "nodes/kitchen.pem").read_bytes())
+        node.reload()
+        assert {first} == await presented()
+
+        machine.run("certs issue kitchen --renew")
+        node.reload()
+        assert {fingerprint(own.read_bytes())} == await presented()
+    finally:
+        await server.stop(None)
