@@ -15,7 +15,7 @@ from gossip.security import LABEL_SIZE_BYTES_MAX, Keyring
 NANOSECONDS = 1_000_000_000
 
 PACKET_SIZE_BYTES_MIN = 768
-"""The smallest allowed packet size. It holds any probe, unless both the label and the names are near their limits."""
+"""The smallest allowed packet size. Any probe fits, unless the label and both node names are nearly 255 bytes."""
 
 
 def to_ns(seconds: float) -> int:
@@ -108,7 +108,7 @@ class SwimConfig:
     """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers.
 
     A membership update takes up to 843 bytes. If it does not fit, it spreads by push/pull, which costs more. A probe
-    can't be split, so it may exceed a limit below 927 if the label and both names are near their 255 bytes.
+    can't be split, and takes up to 927 bytes if the label and both node names have 255, so it may exceed a lower limit.
     """
     stream_size_bytes_max: int = 4 * 1024 * 1024
     """Maximum size of one stream. A member's entry takes up to 850 bytes, and 10,000 typical members need 2.5 MB."""

@@ -62,10 +62,10 @@ class Disseminator:
         self._finished(kernel.updates.take_finished())
 
     def _spread_oversized(self) -> None:
-        """Spreads the updates that fit no packet by one push/pull, which counts as a transmission of each.
+        """Starts a push/pull for the updates that are too large for a packet, and counts it as a transmission of each.
 
-        A push/pull carries the whole table, so the number of transmissions does not grow with the cluster. The
-        periodic push/pull reaches the few members that this misses.
+        A push/pull carries the whole member table, so these updates get a fixed number of transmissions, whatever the
+        cluster's size. The periodic push/pull reaches the few members that they miss.
         """
         kernel = self._kernel
         picked = kernel.updates.pick_larger(kernel.message_room_bytes, limit=kernel.config.retransmit_multiplier)

@@ -12,8 +12,8 @@ from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 
 # Limit on the names that are kept, at about 200 bytes each; the oldest is dropped first. A client with its own
-# connection needs one name. Other clients need one for each call. The limit applies to each kind separately, so that
-# many calls do not displace the name of an open connection.
+# connection needs one name. Other clients need one for each call. Names of connections and names of calls are limited
+# separately, so that many calls do not displace the name of an open connection.
 NAMES_MAX: Final = 10_000
 
 

@@ -203,13 +203,16 @@ class Mirror:
         self._start(self._split(part) if is_all else self._watch(part))
 
     async def _watch(self, part: _Part) -> None:
-        """Watches a part, and splits it if it is too large. A mirror that follows reopens the watch after an outage."""
+        """Watches a part (a key or a key prefix), and splits it if it is too large.
+
+        With `--follow`, the watch is reopened after an outage.
+        """
         while True:
             try:
                 await self._read_watch(part)
             except AWAY:
-                # The client's patience applies only to a watch that has connected once, and the watch of a new part
-                # has not. If no node has ever answered, the address may be wrong, so that error is reported.
+                # The client reconnects a watch by itself only if that watch has connected once, so a new watch is
+                # retried here. If no node has ever answered, the address may be wrong, so the error is raised.
                 if self._patience is None or not self._has_connected:
                     raise
                 await asyncio.sleep(PAUSE_S)

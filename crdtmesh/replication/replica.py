@@ -719,7 +719,7 @@ class Replica:
     # --- driving the core
 
     def at(self, now_ns: int) -> None:
-        """Sets the time from which the operation ids of the following updates are retained.
+        """Sets the monotonic time, from which the retention of the next updates' operation ids is counted.
 
         Call it before an update that does not directly follow a `tick`. An idle node without peers may not have ticked
         for hours, and the next tick would then remove the new id at once.

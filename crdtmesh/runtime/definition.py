@@ -394,7 +394,7 @@ def _check_follows(definition: ActorDefinition) -> None:
 
 
 def _check_stored_names(definition: ActorDefinition, names: list[str]) -> None:
-    """Checks names that are stored with a projection's handler. They are written later, when refusing is too late."""
+    """Checks the names that a projection's handler will store, because the later write cannot refuse the actor."""
     if len(names) > HANDLER_NAMES_MAX:
         raise RegistrationRefused(
             f"actor {definition.address}: at most {HANDLER_NAMES_MAX} names of actions or events for one handler "

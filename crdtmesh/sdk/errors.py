@@ -17,8 +17,8 @@
 `outcome` is "not_applied" (nothing was changed, so a retry is safe) or "unknown" (the call may have taken effect, or
 may still do so).
 
-`InvalidOperation` and `InsufficientRights` are subclasses of their namesakes in `crdtmesh.crdts.errors`. Either class
-catches the error, whether it comes from a node or from a method of `ctx.state`.
+`InvalidOperation` and `InsufficientRights` inherit from the classes with the same names in `crdtmesh.crdts.errors`.
+You can catch the class of either module, whether the error comes from a node or from a method of `ctx.state`.
 """
 
 import json

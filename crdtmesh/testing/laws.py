@@ -98,7 +98,7 @@ def difference_is_least(world: World, a: Delta[Any], b: Delta[Any], other: Delta
     assert both == deltas.join(world.data_type, least, b)
     assert (least == world.bottom()) == is_below(world, a, b)
     assert is_below(world, least, a)
-    # A state is the join of its parts, so the difference is minimal if b lacks each of them.
+    # A state is the join of its parts, so the difference is minimal if b has none of its parts.
     assert not any(is_below(world, part, b) for part in deltas.decompose(world.data_type, least))
     if is_below(world, a, deltas.join(world.data_type, other, b)):
         assert is_below(world, least, other)

@@ -12,7 +12,7 @@ CANDIDATES_MAX = 256
 """Maximum number of candidates. A multicast network rarely has more nodes, and one contact is enough to join."""
 
 CONTACTS_PER_CALL_MAX = 8
-"""Maximum number of endpoints that `take_due` returns. The seeker calls it every second and per new candidate."""
+"""Maximum number of endpoints that `take_due` returns. `Seeker` calls it periodically and for each new candidate."""
 
 BACKOFF_FIRST_NS = 1_000_000_000
 BACKOFF_MAX_NS = 60_000_000_000

@@ -154,7 +154,7 @@ class Queries:
             self._send_or_report(query, is_ack=False, payload=payload, now_ns=now_ns)
 
     def _send_or_report(self, query: Query, *, is_ack: bool, payload: bytes, now_ns: int) -> None:
-        """Sends the layer's own response. Emits `PacketRejected` if it is too large, because input never raises."""
+        """Sends an automatic response. If it is too large, emits `PacketRejected`: a peer's query must not raise."""
         try:
             self._send(query, is_ack=is_ack, payload=payload, now_ns=now_ns)
         except BroadcastTooLarge as error:

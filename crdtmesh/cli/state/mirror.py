@@ -93,7 +93,7 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
     classes: dict[str, Any] = {}
 
     async def decoded(type_url: str, data: bytes) -> Any | None:
-        """Decodes a protobuf message whose type the node knows. Returns None if that fails, but raises in an outage."""
+        """Decodes a protobuf message with the node's types. Returns None if that fails; raises if no node answers."""
         from google.protobuf.message import DecodeError
         from google.protobuf.message_factory import GetMessageClass
 

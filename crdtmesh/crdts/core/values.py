@@ -82,10 +82,10 @@ def encode(value: PlainValue) -> bytes:
 
 
 def require_depth(value: PlainValue, levels: int) -> None:
-    """Checks that a value could be encoded within `levels` further lists.
+    """Checks that a value stays within the depth limit if it is nested in `levels` more lists.
 
     Raises:
-        InvalidValue: as `encode`, if the value is a list or a dict.
+        InvalidValue: the value is a list or a dict, and would be too deep or cannot be encoded.
     """
     if type(value) not in _PLAIN_SCALARS:
         _encode(value, levels)

@@ -31,7 +31,7 @@ from crdtmesh.crdts.maps.typed_maps import TypedMap
 from crdtmesh.crdts.sets.set_aw import OR_SET
 
 _LEVELS_AROUND: Final = 1
-"""A value is read within its key's list, which takes one of the nesting levels that the wire format allows."""
+"""Reads return a key's values in a list, which takes one of the nesting levels that the wire format allows."""
 
 
 class ORMultiMap(TypedMap):

@@ -29,7 +29,8 @@ AHEAD_MAX: Final = 16
 # prefetching more would then only fill the actor's mailbox.
 QUICK_S: Final = 0.01
 
-# After these failures of a step, no host has the stream's generator. After any other, it must still be closed.
+# If a step of a streaming action fails with one of these codes, the action's generator no longer exists in any host.
+# After any other failure, the node must still tell the host to close it.
 _ENDED_AT_HOST: Final = frozenset(
     {ErrorCode.HANDLER_ERROR, ErrorCode.HOST_LOST, ErrorCode.NO_HOST, ErrorCode.UNKNOWN_ACTOR, ErrorCode.UNKNOWN_ACTION}
 )

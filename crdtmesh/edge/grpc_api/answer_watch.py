@@ -65,7 +65,7 @@ class AnswerWatches:
                 await self._answer(_calling(request, on_open), context)
             await self._serve(stream, request, context)
         except (asyncio.CancelledError, grpc.aio.InternalError):
-            # gRPC cancels the call when its client disconnects, but a write in progress may fail first.
+            # gRPC cancels the call when its client disconnects, but a write in progress may raise first.
             if on_cancel:
                 self._begin_last_call(_calling(request, on_cancel))
             raise

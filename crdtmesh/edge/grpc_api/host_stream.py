@@ -272,7 +272,10 @@ class HostStream:
             yield actors_pb2.TurnBatch(left=True)
 
     def _numbered(self, states: list[tuple[ActorAddress, actors_pb2.StateUpdate]]) -> list[actors_pb2.StateUpdate]:
-        """Sets the handles of the states of one batch. A handle may belong to another actor in the next batch."""
+        """Gives each state update its actor's handle (the number that names the actor on this stream).
+
+        Call it for one batch at a time, because a handle may belong to another actor in the next batch.
+        """
         for actor, state in states:
             state.actor = self._binder.actors.of(actor)
         return [state for _, state in states]

@@ -134,7 +134,8 @@ class KeptCallsServicer:
         names = list(dict.fromkeys(request.ids))
         asked = [self._pending.ask(partial(_changing, command, name)) for name in names]
         replies = await asyncio.gather(*asked)
-        if any(map(_may_have_changed, replies)):  # a failure is then reported for a request that had an effect
+        if any(map(_may_have_changed, replies)):
+            # One failure fails the whole request, which must not be reported as `not_applied` if it changed a call.
             replies = [r._replace(outcome=Outcome.UNKNOWN) if isinstance(r, CallFailure) else r for r in replies]
         found = {name: done(reply)[0] == STATE_CHANGED for name, reply in zip(names, replies, strict=True)}
         response.found.extend(found.pop(name, False) for name in request.ids)

@@ -129,7 +129,8 @@ class _End(asyncio.Protocol):
         with contextlib.suppress(OSError, RuntimeError):  # the other connection is closing too
             self.other.transport.write_eof()
         self.has_eof = True
-        # False closes this connection, and `connection_lost` then closes the other. No later event would.
+        # Once both sides have sent EOF, no further event arrives. Returning False then closes this connection, and
+        # `connection_lost` closes the other.
         return not self.other.has_eof
 
     def connection_lost(self, error: Exception | None) -> None:

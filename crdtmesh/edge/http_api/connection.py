@@ -183,7 +183,7 @@ class Connection(asyncio.Protocol):
         except ConnectionError:
             return False
         except Exception:
-            # The head has been sent, so only an unterminated body can tell the client about a bug in the node.
+            # A bug in the node. The status line has been sent, so only an unterminated body can signal the failure.
             logs.event(_LOG, logging.ERROR, "http.failed", exc_info=True)
             return False
         self._transport.write(b"0\r\n\r\n")

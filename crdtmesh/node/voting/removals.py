@@ -133,7 +133,8 @@ class Removals:
         while len(self.voters.of(MESH_SYSTEM)) > 1 and self.voters.systems_of(node):
             with contextlib.suppress(LevelUnreached, CommitLost):
                 await self.remove(node)
-            if self.voters.systems_of(node):  # also after a return, because a failed disk leaves the lists unchanged
+            if self.voters.systems_of(node):
+                # Pause even if `remove` did not raise, because on a failed disk it returns without changing the lists.
                 await asyncio.sleep(_WITHDRAWAL_PAUSE_S)
 
     async def propagate(self) -> None:

@@ -20,7 +20,7 @@ IDLE_TIMEOUT_S: Final = 10
 REPLY_TIMEOUT_S: Final = 60
 """A call raises `StoreUnreachable` and closes its connection if the server is silent for this long.
 
-TCP's own timeouts are not enough, because the kernel of a frozen server, or a proxy, still answers them.
+TCP's own timeouts are not enough, because a proxy, or the kernel of a frozen server, still acknowledges packets.
 """
 
 

@@ -27,8 +27,8 @@ _PLANNER: Final = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET en
 
 _SCHEMA_LOCK: Final = int.from_bytes(b"crdtmesh", "big")
 
-# The server does not notice that a client has left while its statement waits for a lock. Without this limit, which is
-# below the reply timeout and is MariaDB's default, each retry would leave one more waiting process behind.
+# How long a statement may wait for a lock: less than the reply timeout, and the same as MariaDB's default. The server
+# does not notice that a waiting client has left, so without a limit each retry would leave a server process behind.
 _LOCK_TIMEOUT_S: Final = 50
 
 

@@ -1,7 +1,7 @@
 """Encodes and sends the response to a peer's catch-up request (TELL). `recovery` decides when to respond.
 
 A response has this node's Paxos promises (INHERIT), then the events that it has applied (MARK), and ends with the
-number of these messages (TOLD). In each function, `number` is the number of the request.
+number of these messages (TOLD). In each function, `number` identifies the peer's request.
 """
 
 from crdtmesh.crdts.core.dots import ReplicaTable

@@ -103,7 +103,8 @@ class Polls:
         self._quorum = quorum
         self._expiry = expiry
         self._held: dict[ShardName, _Held] = {}
-        # Until this time, removals need no poll. It is monotonic, so that a clock that is set back cannot extend it.
+        # Until this time, expired entries are removed without asking the voters (`hurry`). The time is monotonic, so
+        # that setting the wall clock back cannot extend it.
         self._hurried_ns = kernel.now_ns
         self._started_ns = kernel.now_ns
         self.due_ms = NEVER_DUE_MS

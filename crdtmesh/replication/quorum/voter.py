@@ -55,7 +55,7 @@ class Voter:
         self._recovery = recovery
         self._queued: dict[Shard, dict[tuple[str, int], quorum_wire.Request]] = {}
         self._per_peer: dict[str, int] = {}
-        # For each peer, the id of the latest voter list under which it sent a request while this node had that list.
+        # For each peer, the id of the latest voter list that both this node and a request of that peer had.
         self._shared_ids: dict[str, int] = {}
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
@@ -133,9 +133,9 @@ class Voter:
         self._configuration_id = None
 
     def _drop_superseded(self, peer: str, request: quorum_wire.Request) -> None:
-        """Drops a peer's queued requests under other voter lists, once `request` shows that it has this node's list.
+        """Drops a peer's queued requests that name an outdated voter list, once `request` names this node's list.
 
-        The peer has repeated them under the new list. They would never be answered, and would fill its queue.
+        The peer has repeated them under the current list. They would never be answered, and would fill its queue.
         """
         own = self._registrations.configuration_id
         if self._shared_ids.get(peer) == own or quorum_wire.configuration_id_of(request.number) != own:

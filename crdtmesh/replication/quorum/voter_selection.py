@@ -41,7 +41,7 @@ class VoterSelection:
         self._tracked = {system: state for system, state in self._tracked.items() if system in systems}
 
     def have_voters_changed(self) -> bool:
-        """Returns True if a tracked system's voters, or whether this node counts, changed since the last call."""
+        """Returns True if a tracked system's voters, or this node's quorum status, changed since the last call."""
         has_changed = False
         for system, before in self._tracked.items():
             now = self._voters.of(system), self._recovery.counts(system)

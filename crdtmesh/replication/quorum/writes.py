@@ -57,8 +57,8 @@ class QuorumWrites:
         self._ballots = ballots
         self._numbers = numbers
         self._sender = RequestSender(kernel)
-        # The batches that the next flush will send. Writes share a batch if they agree in shard, in whether they name
-        # ballots (claims), and in whether these ballots are `NO_BALLOT`.
+        # The batches that the next flush will send. Writes share a batch if they have the same key: their shard,
+        # whether they name ballots (claims), and whether these ballots are `NO_BALLOT`.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         # The batches in flight, by request number.
         self._batches: dict[int, Batch] = {}
@@ -123,7 +123,7 @@ class QuorumWrites:
         self._complete_ready(batch)
 
     def on_refused(self, peer: str, number: int) -> None:
-        """Handles REFUSED for writes without a ballot: sends them as ACCEPT, to learn which entries are refused."""
+        """Handles REFUSED for writes without a ballot: resends them as ACCEPT, whose response lists the refusals."""
         batch = self._batches.get(number)
         if batch is not None and peer in batch.asked and batch.has_no_ballot:
             self._sender.confirm(peer, batch, is_refused=True)
@@ -208,7 +208,7 @@ class QuorumWrites:
     # --- batches
 
     def add(self, batch: Batch, waiter: Waiter, widen_ns: int) -> None:
-        """Makes a call wait for a batch, whose request then goes to all voters at `widen_ns` at the latest."""
+        """Makes a call wait for a batch. If the batch is unconfirmed at `widen_ns`, it is sent to all voters."""
         batch.waiters.append(waiter)
         batch.widen_ns = min(batch.widen_ns or widen_ns, widen_ns)
         self._at(widen_ns, batch.number)

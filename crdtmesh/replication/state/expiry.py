@@ -219,10 +219,10 @@ class Expiry:
             self._reschedule()
 
     def _reschedule(self) -> None:
-        """Unhides the entries that were hidden too early, and replaces the times that a fast clock has computed.
+        """After the wall clock was set back: unhides the entries that expired too early, and recomputes all due times.
 
-        Entries that have really expired are queued too, because their next removal attempt or poll may have been
-        scheduled by the fast clock.
+        Entries that have really expired are queued again too, because their next removal attempt or poll may have been
+        scheduled while the clock was ahead.
         """
         for key, expires_ms in list(self._due.items()):
             if expires_ms <= self.wall_ms:

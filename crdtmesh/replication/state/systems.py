@@ -389,7 +389,7 @@ class Systems:
         return made
 
     def restore(self, system: str) -> System:
-        """Like `make`, but for a system that is loaded from disk, so the limits on the number of systems do not apply.
+        """Returns a system that is loaded from disk, and creates it regardless of the limit on the number of systems.
 
         Raises:
             LimitExceeded: the name is empty or too long.

@@ -128,7 +128,8 @@ class CronSchedules:
         workflows: writes linearizable registers.
         owns: returns whether the rendezvous hash proposes this node for an actor.
         is_offered: returns whether any node has a host of an actor.
-        redeclare: has `declare` called again if this node owns an actor. Returns False if the actor is stopped.
+        redeclare: queues an actor, so that `declare` is called for it again if this node owns it. Returns False if the
+            actor is stopped.
 
     Attributes:
         problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
@@ -160,7 +161,8 @@ class CronSchedules:
         self._taking: set[EntryKey] = set()
         # Schedules that this node is creating, changing or removing.
         self._changing: set[EntryKey] = set()
-        # Declared schedules that this node has tried to create or remove. `due` checks whether they should exist.
+        # Schedules from actors' code that this node has tried to create or remove. `due` checks whether the actor still
+        # declares them.
         self._to_check: set[EntryKey] = set()
         self._unoffered_ns: dict[EntryKey, int] = {}
         # Schedules from actors' code that this node is creating, and that no majority has confirmed yet.
@@ -393,7 +395,8 @@ class CronSchedules:
                 continue
             if not self._owns(proposer_of(key)):
                 self._postpone(self._buckets[key])
-                if self._stored(key)[1]:  # calls are still embedded, and this node may yet have to relay them
+                if self._stored(key)[1]:
+                    # The bucket still holds outbox calls. Check again later, in case no other node relays them.
                     self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             elif self._kernel.lease.is_current:
                 self._take(key, self._buckets[key])

@@ -75,7 +75,8 @@ class _Run:
         pinned_in: the key of the target's opaque state, if that state deduplicates the task (`turns.task_pins`); else
             None.
         result: the payload of its reply, if a publisher has asked for it.
-        copy: a second copy of the message, with the same key, that was taken during this attempt and waits for its end.
+        copy: a duplicate of the message (from a retried publish) that became due during this attempt. It is queued
+            again when the attempt ends.
     """
 
     __slots__ = ("copy", "number", "pinned_in", "queue", "result", "task", "task_list")
@@ -318,8 +319,8 @@ class Dispatcher:
     def _admit(self, run: _Run) -> None:
         key = run.task.key
         if (running := self._runs.get(key)) is not None:
-            # The task was removed and stored again while running, and the running attempt decides its outcome. That
-            # does not hold for the second copy of a message, which has to be removed separately.
+            # A task with this key is running. If the task was removed and stored again, that attempt decides its
+            # outcome. A duplicate of a message is stored separately and needs its own removal, so it is kept for later.
             if run.task.removal != running.task.removal:
                 running.copy = run.task
             return
@@ -448,7 +449,7 @@ class Dispatcher:
     def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         """Pauses a failed task until its next attempt, or makes it a dead letter. A removed task is only forgotten."""
         task, failures = run.task, self.attempts.of(run.task_list, run.task)
-        failures.task = task  # the record may stem from another copy of the message, which has been removed
+        failures.task = task  # the record may still refer to a removed duplicate of the message
         is_open = self._is_open(failures)
         retry = self._decide(run, failure, failures.attempts, is_charged=is_charged) if is_open else None
         if retry is None:

@@ -77,7 +77,7 @@ class KeyedHeap(Generic[K]):
         return keys
 
     def front(self, most: int) -> list[K]:
-        """Returns up to `most` keys from the top of the heap. Only the first is certain to be in its sorted place."""
+        """Returns up to `most` keys from the top of the heap. The first has the lowest rank; the rest are unsorted."""
         self.first()
         return list(dict.fromkeys([key for rank, key in self._items[:most] if self._ranks.get(key) == rank]))
 

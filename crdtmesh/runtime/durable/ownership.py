@@ -178,8 +178,9 @@ class Ownership:
         if state is not LeaseState.CURRENT:
             return self._without_majority(queue, is_survivor=state is LeaseState.SURVIVOR)
         if queue.needs_majority and self._kernel.records_owners and not self._hosts.has_host(queue.actor):
-            # Offers do not say whether an opaque state is written at the level `local`. If it is, the nodes with a host
-            # use a register for the queue. That register may still name this node, which must then transfer the queue.
+            # Without a host, this node cannot know whether the actor writes its opaque state at the level `local`. If
+            # it does, a register names the queue's owner. That may still be this node, which must then transfer the
+            # queue.
             queue = _recorded_queue(queue.actor)
         if queue.needs_majority or not self._kernel.records_owners:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE

@@ -279,7 +279,8 @@ class Projections:
             # may still be replaced by a wanted one, so it must be read again.
             place = found.events[-1][0]
             self._passed[task] = life, min(place, max(found.settled, after))
-            if found.settled < place < found.last:  # `_passed` cannot advance, so read all the events in the state
+            if found.settled < place < found.last:
+                # The page ends with unconfirmed events, which `_passed` cannot skip, so read all remaining events now.
                 found = events_after(self._replica, task.source, place, most=found.last - place)
                 wanted = [each for each in found.events if task.following.follow.action_for(each[1].action)]
             elif place < found.last:

@@ -144,7 +144,8 @@ class Scheduler:
             (is_sweep, self._retention.due),
             (is_followed, self.projections.due),
         )
-        # By actor and action, the number of a timer's latest call. A timer does not fire while it is in flight.
+        # By actor and action, the number of a timer's latest call. The timer does not fire while that call is in
+        # flight.
         self._timer_calls: dict[ActorAddress, dict[str, int]] = {}
         # The locally hosted actors that declare cron schedules and are not templates or pools. Their schedules start
         # without an activation. The dict is an ordered set.
@@ -429,7 +430,7 @@ class Scheduler:
                 self.crons.declare(definition)
 
     def _redeclare(self, actor: ActorAddress) -> bool:
-        """Has `_take_over` compare an actor's cron schedules with its code. Returns False if the actor is stopped."""
+        """Queues an actor, so that its stored cron schedules are compared with its code. False if it is stopped."""
         if actor not in self._timed:
             return False
         self._timed.recheck(actor)

@@ -35,7 +35,7 @@ class TimerRegistry:
         # A dict is used as an ordered set.
         self._known: dict[ActorAddress, None] = {}
         self._candidates: deque[ActorAddress] = deque()
-        # The candidates that must be checked even if they are not registered yet.
+        # The newly spawned instances among the candidates. They are checked although they are not in `_known` yet.
         self._spawned: dict[ActorAddress, None] = {}
         for key in sorted(replica.keys(MESH_SYSTEM, _PREFIX)):
             self.changed(key)

@@ -40,8 +40,8 @@ _RENAMED_TO: Final = "\x1f"
 # Separates two actions that were declared together for one topic. They are stored in the same sets as the renamings.
 _SIBLING_OF: Final = "\x1f\x1f"
 
-# Stored as the sibling of an action that was removed while its siblings stayed. No action gets its backlog, whatever
-# the siblings are called later.
+# Stored in place of a sibling's name when an action is removed while its siblings stay. It means that no action
+# inherits the removed action's backlog, even if the siblings are renamed later.
 _ALL: Final = "\x1fall"
 
 # The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
@@ -125,7 +125,7 @@ class Channels:
         return [group for group, each in zip(groups, declared, strict=True) if each not in dropped]
 
     def _is_dropped(self, template: Group, topic: str) -> bool:
-        """Whether a template has live hosts, and none of them has this action or a possible successor for a topic."""
+        """Whether a template has live hosts, and none declares this action, or a renaming of it, for the topic."""
         declared = [definition.channels for _, definition in self._hosts.declared(template.actor)]
         declared += [offer.channels for offer in self._remote_offers.by_node(template.actor).values()]
         actions = {each.action or DEFAULT_ACTION for channels in declared for each in channels if each.topic == topic}
@@ -210,10 +210,10 @@ class Channels:
         return version != self._former.version
 
     def _restore(self, actor: ActorAddress, ended: Channel) -> None:
-        """Stores a subscription again that a node with another release has removed, although a local host declares it.
+        """Restores a subscription that a local host declares, after a node with another release has removed it.
 
-        That node did not know this node's offer yet, for example because it had just started. A subscription that was
-        replaced by another action is left alone, because that action gets the messages.
+        That node did not know yet what this node declares, for example because it had just started. A subscription that
+        was replaced by another action is not restored, because that action gets the messages.
         """
         definition = self._hosts.definition(actor)
         if definition is None or ended not in definition.channels:

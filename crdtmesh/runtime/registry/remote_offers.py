@@ -87,9 +87,9 @@ class RemoteOffers:
         return self._offers.get(declared_as(address))
 
     def offer_with_retries(self, address: ActorAddress) -> ActorOffer | None:
-        """Returns an actor's latest offer, even if its hosts have left; None unless that offer has retry policies.
+        """Returns an actor's latest offer if it has retry policies, even if its hosts have left; otherwise None.
 
-        A host's failure may arrive after the news that the host has left, and its policy must still apply.
+        A handler's error may arrive after the news that its host has left, and the retry policy must still apply.
         """
         return self._last_with_retries.get(declared_as(address))
 

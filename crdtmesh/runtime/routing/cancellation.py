@@ -86,9 +86,9 @@ class CallCancellation:
             activation.mailbox.remove(turn)
 
     def _resume_unblocked(self) -> None:
-        """Starts the calls that were queued after a call that ended while it waited for its action's concurrency limit.
+        """Resumes the mailboxes whose first call was removed while it waited for its action's concurrency limit.
 
-        They may be calls of another action, which need not wait until a running turn ends.
+        The next calls may be for another action, so they need not wait until a running turn ends.
         """
         while self._unblocked:
             self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)

@@ -239,7 +239,8 @@ class Lifecycle:
 
     def _move(self, activation: Activation, now_ns: int) -> None:
         """Ends an activation once its turns in flight have finished. Its queued calls are then routed again."""
-        if activation.phase is Phase.COLD:  # evicted for the calls of an activation that was moved just before
+        if activation.phase is Phase.COLD:
+            # It was just evicted, to make room for the rerouted calls of another activation.
             return
         activation.transition(LifecycleEvent.REDEFINED)
         if not activation.in_flight:

@@ -188,7 +188,7 @@ class Router:
                 self._refuse_activation(turn)
                 return
             if update.others:
-                own.used_ns = now_ns  # so that the activation for the next entry evicts another one
+                own.used_ns = now_ns  # so that activating the update's next entry does not evict it
             agreed.append(own)
         if agreed:
             # Each entry that is written under a ballot needs an activation that holds that ballot. Queue the update at

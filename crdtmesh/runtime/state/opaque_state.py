@@ -120,7 +120,7 @@ def from_plain(value: Any) -> OpaqueState:
 def is_state(value: Any) -> bool:
     """Whether a register's value is in the format of an opaque state, so that `from_plain` loses none of it.
 
-    A user's value may be a list of three items as well.
+    Each item is checked, because a value that a user has stored may also be a list of three items.
     """
     match value:
         case [str(), bytes(), Mapping() as tags]:

@@ -116,12 +116,15 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> tuple[bytes, Sequence[Part]]:
-    """Prepares a projection's offsets for a write (`OffsetProgress.step`). `is_first`: the replaced state had none."""
+    """Prepares a projection's offsets for a write; see `OffsetProgress.step`.
+
+    `is_first` is True if the state that the write replaces had no offsets.
+    """
     assert activation.key is not None
     progress = activation.offsets
     if is_first and progress is not None:
-        # If the state has expired while this activation kept its ballot, the ballot's counter is already the generation
-        # of the expired offsets.
+        # The state has expired, so the offsets need a new generation. A generation is normally the ballot's counter,
+        # but this activation may still have the ballot under which the expired offsets began.
         places = with_generation_after(places, progress.life)
     if progress is None or progress.life != generation_of(places):
         progress = activation.offsets = OffsetProgress(generation_of(places))

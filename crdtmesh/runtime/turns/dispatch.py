@@ -128,7 +128,8 @@ class Turns:
                 message = "the deadline passed before the call reached a host"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif not self._begin[turn.kind](activation, turn, now_ns):
-                # An earlier turn of this loop may have used up the ballot. No result will arrive to resume the loop.
+                # An earlier update may have taken the ballot's last write number. With no turn in flight, no result
+                # will arrive to resume the mailbox, so request a new ballot now.
                 if not in_flight and activation.claim.needs_reload:
                     self._ask_again(activation, now_ns)
                 break
@@ -303,7 +304,7 @@ class Turns:
         out.payloads.append(payload)
         if turn.is_one_way or (extra is not None and extra.is_kept):
             # No caller waits, so the timeout starts now. The host runs the earlier turns first, so allow one timeout
-            # for each of them too.
+            # for each of them too. `Responses` shortens the deadline when they have finished.
             timeout_ns = self._one_way_ns if turn.is_one_way else turn.call[5] * MS_NS
             turn.deadline_ns = now_ns + timeout_ns * len(activation.in_flight)
             self.deadlines.add(turn.deadline_ns, turn.number)

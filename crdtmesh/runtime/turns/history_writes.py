@@ -121,8 +121,8 @@ def record_turn(
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
     if not tail.last and archive is not None and archive.life >= ballot.counter:
-        # The state has expired while this activation kept its ballot, so the ballot's counter is already the generation
-        # of the expired history. Counters follow the clock in milliseconds, so later ballots exceed the next number.
+        # The state has expired, so the history needs a new generation. That is normally the ballot's counter, but the
+        # expired history already has it. Adding 1 is safe, because later ballots follow the clock in milliseconds.
         ballot = ballot._replace(counter=archive.life + 1)
     result = recorded(lineage, turn.call[2:5], emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
@@ -177,7 +177,7 @@ def record_row(
     if table is None or not (activation.claim.has_ballot and has_new_format(kernel)):
         return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
     if log is None:
-        # If the state has expired while this activation kept its ballot, the ballot's counter is the old table's epoch.
+        # A new table's epoch is the ballot's counter, unless a table that has expired with the state already used it.
         epoch = max(activation.claim.ballot.counter, 0 if activation.rows is None else activation.rows.epoch + 1)
         log = RowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
     elif log.key_field != table.key_field:

@@ -129,7 +129,8 @@ class Responses:
             message = text[:HANDLER_MESSAGE_CHARS_MAX]
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
             if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
-                # The message may reveal earlier results that can still be refused, so it waits as a read-only result.
+                # The error message may reveal the state of earlier turns that can still be refused. So the failure
+                # waits behind them for the reload, as a result without changes.
                 turn.failure = CallFailure(turn.id, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
                 activation.late_answers += ((number, "", b"", ()),)
                 continue
@@ -188,7 +189,7 @@ class Responses:
             self._turns.pump(activation, now_ns=now_ns)
 
     def _restart_timeout(self, turn: Turn, now_ns: int) -> None:
-        """Gives a one-way or durable call one timeout from now, because its host has finished the turns before it."""
+        """Restarts the timeout of a one-way or durable call, because its host has finished the turns before it."""
         extra = turn.call[6]
         if turn.is_one_way:
             turn.deadline_ns = now_ns + self._one_way_ns

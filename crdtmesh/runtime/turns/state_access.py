@@ -118,7 +118,8 @@ class StateAccess:
         """
         if ballot is None:
             if not activation.claim.has_ballot:
-                # A voter may have refused its write, but this majority has promised no ballot. Asking again would loop.
+                # A voter may have refused this activation's write because of a promise, but no voter of this majority
+                # has made one. Another reload would find the same, and so would repeat forever.
                 activation.claim.needs_reload = False
             return True
         assert activation.key is not None

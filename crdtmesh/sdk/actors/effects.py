@@ -158,7 +158,7 @@ def job_metadata(
 def check_job_limits(named: Mapping[str, str]) -> None:
     """Checks the result of `job_metadata` for a job that a turn submits.
 
-    The node checks the same limits, but only after the turn is committed and the handler has given out the job's id.
+    The node checks the same limits only after the turn is committed, when the handler already relies on the job's id.
 
     Raises:
         ValueError: the id is invalid, or a duration is too long.

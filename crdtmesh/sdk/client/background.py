@@ -19,7 +19,8 @@ from crdtmesh.sdk.transport.connect_failures import ClientUnusable
 
 T = TypeVar("T")
 
-# How long the program waits at exit for each of calls, iterators and connections. They normally take milliseconds.
+# How long the program waits at exit in each of three steps: for calls, for iterators, and for cancelled tasks. Each
+# step normally takes milliseconds.
 _END_TIMEOUT_S: Final = 1.0
 
 
@@ -34,7 +35,8 @@ class _Background:
         self._thread.start()
 
     def run(self, call: Coroutine[Any, Any, T]) -> T:
-        # In both cases the wait would never end. The garbage collector can run a finalizer in the loop's thread.
+        # Waiting would never end if the loop has stopped, or if this is the loop's own thread, in which the garbage
+        # collector may run a finalizer.
         if self._has_ended or threading.get_ident() == self._thread.ident:
             call.close()
             when = "while the program exits" if self._has_ended else "from its own background thread"

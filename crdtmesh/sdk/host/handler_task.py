@@ -54,8 +54,9 @@ class HandlerTask:
         self._ready_size = 0
         self._batch_ends_s = 0.0
         self._failure: BaseException | None = None
-        # A cancellation that arrived while the handler was paused, from a timeout around its `yield`. It ends the task.
-        # The next turn raises it in the handler, which must not run between turns because it may change the state.
+        # A cancellation that arrived between two turns, from a timeout around the handler's `yield`. The handler must
+        # not run between turns, because it may change the state. So its task ends, and the next turn raises this error
+        # in it.
         self._interruption: asyncio.CancelledError | None = None
         self._has_ended = self._is_closing = False
         self._turn: asyncio.Future[None] | None = None  # set while a turn waits for an answer

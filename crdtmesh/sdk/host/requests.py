@@ -90,7 +90,7 @@ async def _run(made: Any, requests: Requests) -> None:
         async with contextlib.aclosing(cast("AsyncGenerator[Any, None]", made)) as answers:
             async for answer in answers:
                 await requests.emit(answer)
-    except SystemExit as error:  # asyncio would end the host's event loop
+    except SystemExit as error:  # if it left this task, asyncio would stop the host's event loop
         raise RuntimeError(repr(error)) from error
     finally:
         requests.close()

@@ -283,7 +283,7 @@ class Calls:
         self.refuse(ClientUnusable("the client was closed before the call was sent", outcome="not_applied"))
 
     def refuse(self, error: CallError) -> None:
-        """Fails all unsent calls with this error, including the calls that wait in `room`."""
+        """Fails all unsent calls with this error, including those that wait for the in-flight limit (`room`)."""
         waiters, self._waiters = self._waiters, deque()
         for waiter in waiters:
             if not waiter.done():

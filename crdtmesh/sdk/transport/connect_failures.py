@@ -43,9 +43,9 @@ class ConnectFailures:
     def take_rejection(self) -> CallError | None:
         """Returns the error with which waiting calls fail now, or None if they should wait for further attempts.
 
-        Calls fail only after every address was tried, and the next rejection needs a new attempt at every address. A
-        client that was connected before waits despite TLS failures: while certificates are replaced, the two sides may
-        distrust each other, or a file may be missing, for a moment.
+        Calls fail only after every address has failed. Returning an error clears these failures, so every address is
+        tried again before the next error. A client that was connected before keeps waiting after TLS failures, because
+        during a rotation of certificates the two sides may briefly distrust each other, or a file may be missing.
         """
         if len(self._errors) < self._count:
             return None

@@ -79,7 +79,7 @@ class NodeStream:
         self._direct: ShortCall | None = None
         self._is_flush_due = False
         self._reason = "not connected yet"
-        self._rejection: CallError | None = None  # the latest; see `_reject`
+        self._rejection: CallError | None = None  # the latest error that `_reject` gave the waiting calls
         self._task: asyncio.Task[None] | None = None
         self._has_work = asyncio.Event()
         self._is_connected = asyncio.Event()

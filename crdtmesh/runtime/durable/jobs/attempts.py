@@ -212,8 +212,8 @@ class Attempts:
     def interrupt(self, host: HostId | None) -> list[str]:
         """Cancels the running jobs of one host, or of all hosts, so that they can start again. Returns their ids.
 
-        The interruption counts neither as a failure nor as a crash. A job that `host` has answered is left alone,
-        because it no longer needs the host: its result waits only for the calls that the handler requested.
+        The interruption counts neither as a failure nor as a crash. A job for which `host` has already sent a result is
+        not cancelled: the result only waits until the calls that the handler requested are on disk.
         """
         self.collect()
         attempts = [

@@ -52,8 +52,8 @@ class Failover:
     def update(self) -> frozenset[str]:
         """Updates the set of failed job owners, and returns those whose jobs must be examined. Complexity: O(nodes).
 
-        These are the owners that have just failed. If the voter list has changed, they are all failed owners, because
-        `is_protected` and `is_successor` depend on that list.
+        Normally it returns the owners that have just failed. After a change of the voter list it returns all failed
+        owners, because `is_protected` and `is_successor` depend on that list.
         """
         now_ns, voters = self._kernel.now_ns, self._lease.voters
         before: frozenset[str] = self.failed if voters == self._voters else frozenset()

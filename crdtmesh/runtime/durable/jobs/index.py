@@ -98,8 +98,8 @@ class JobIndex:
         before = self._entries.get(job.id)
         is_same_time = before is not None and before.due_ms == job.due_ms
         was_delayed = before is not None and before.stage is _Stage.DELAYED
-        # The due time comes first. If one of two voters retries a job in place of the other, the version of the missing
-        # owner may still say that the job is running.
+        # Check the due time before `is_running`. If one of two voters retries a job in place of its missing owner, the
+        # owner's version of the record may still say that the job is running.
         if job.due_ms > now_ms and (was_delayed or not is_same_time):
             stage = _Stage.DELAYED
         elif job.run.is_running:

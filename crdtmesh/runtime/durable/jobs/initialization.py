@@ -1,7 +1,7 @@
 """Runs an actor's `init` action on a host before the host gets the actor's jobs.
 
 A job runs in a temporary activation of its own, but on the same object in the host as the actor's other calls, so it
-needs what `init` has set up there. Like a consumer of messages, each host that runs jobs therefore gets an activation
+needs what `init` has set up there. Each host that runs jobs therefore also gets an ordinary activation
 of the actor, which starts with `init`. Actors without an `init` action need no such activation.
 """
 

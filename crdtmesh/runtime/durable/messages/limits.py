@@ -42,8 +42,8 @@ date.
 # Each drop leaves a dead letter, so dropping messages one by one would flood the dead letters.
 _DROPPED_PART: Final = 10
 
-# Expired messages are dropped only once the oldest has been expired for this long. Otherwise every sweep of a steadily
-# used topic would leave a dead letter, and a week of sweeps would displace all other dead letters.
+# Expired messages are dropped only once the oldest has been expired for this long. Each drop leaves a dead letter, so a
+# drop at every sweep would displace all other dead letters within a week.
 _EXPIRED_MS_MIN: Final = 6 * 3_600_000
 
 

@@ -179,9 +179,10 @@ class DurableMessages:
         self._balancers = {group: each for group, each in self._balancers.items() if each or self.has_host(group.actor)}
 
     def redirected(self, call: ScheduledCall) -> ScheduledCall:
-        """Directs a retried dead letter of a message to its action's current name. Returns other calls unchanged.
+        """Returns a message's retried dead letter with the current name of its action, and any other call unchanged.
 
-        Such a message is stored as a call, outside the backlog, with the action name under which it failed.
+        A retried message is stored as a call, outside the backlog, and names the action as it was called when it
+        failed.
         """
         if call.about.kind != CallKind.MESSAGE:
             return call

@@ -122,10 +122,10 @@ class ArchiveProgress:
         self.latest, self.cut = self._previous, 0
 
     def accepts(self, base: BaseSnapshot, tail: Tail) -> bool:
-        """Whether a base snapshot from the host was requested for this history, and its events were still there.
+        """Whether a base snapshot from the host was requested for this history, and its events are not yet truncated.
 
-        The request waits in the actor's mailbox. Meanwhile the actor may be deleted and recreated, or an earlier
-        request may truncate the same events. The host then computes the snapshot from other events.
+        While the request waits in the actor's mailbox, the actor may be deleted and recreated, or an earlier request
+        may truncate the same events. The host then computes the snapshot from the wrong events.
         """
         return tail.life == self.life and tail.begin < base.place <= self._requested
 

@@ -104,9 +104,9 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """Returns up to `most` events of a compressed block, from `last` events before its end.
+    """Returns the first `most` of the final `last` events of a compressed block.
 
-    Returns none if the block is malformed, or has fewer than `last` events because its history was truncated.
+    Returns an empty list if the block is malformed, or has fewer than `last` events because its history was truncated.
     """
     if not isinstance(kept, bytes):
         return []

@@ -137,7 +137,7 @@ def generation_of(places: bytes) -> int:
 
 
 def with_generation_after(places: bytes, earlier: int) -> bytes:
-    """Returns a projection's first embedded offsets with a generation that exceeds that of its earlier offsets."""
+    """Returns the encoded offsets `places` with their generation raised above `earlier`, if it is not already."""
     life, left_out = _HEAD.unpack_from(places)
     return _HEAD.pack(max(life, earlier + 1), left_out) + places[_HEAD.size :]
 
