@@ -47,7 +47,8 @@ async def _run(folder: Path, size: int, port: int, *, is_opened: bool) -> None:
     from crdtmesh.trial.supervisor import Supervisor
 
     stopped = asyncio.Event()
-    for number in (signal.SIGINT, *termination_signals()):  # a paused node can't notice that this process has ended
+    for number in (signal.SIGINT, *termination_signals()):
+        # Stop the nodes on every termination signal, because a paused node can't notice that this process has ended.
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
     click.echo(f"starting {size} nodes on this machine", err=True)
     if importlib.util.find_spec("pycrdt") is None:

@@ -41,7 +41,7 @@ _NO_NAMES: Final = re.compile(r"'[^']*'|--.*|/\*(?s:.*?)\*/")
 
 class _QueryCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Prefixes a query that begins with a comment with a space, so that it is not taken for an option."""
+        """Puts a space before a query that begins with a `--` comment, so that it is not taken for an option."""
         return super().parse_args(ctx, [f" {arg}" if _LEADING_COMMENT.match(arg) else arg for arg in args])
 
 

@@ -152,7 +152,7 @@ def is_system(text: str) -> bool:
 
 
 def system_name(text: str) -> str:
-    """Returns the system that an argument names. It may be written `depot/`, as other commands require."""
+    """Returns the system that an argument names. Accepts `depot/` too, because other commands require that form."""
     return text[:-1] if is_system(text) else text
 
 

@@ -8,7 +8,7 @@ import click
 class WrapperCommand(click.Command):
     """A command of the form `NAME [OPTION]... -- COMMAND [ARGUMENT]...`, in which `--` may be omitted.
 
-    Before COMMAND, an unknown option is an error. Otherwise it would be taken for NAME, and NAME would be run.
+    Before COMMAND, an unknown option is an error. If it were accepted as NAME, the real NAME would be run as COMMAND.
     """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
