@@ -57,6 +57,8 @@ def command(output: str, **options: object) -> None:
     # Until the node installs its own handlers, there is nothing to shut down gracefully.
     for number in _STOPS:
         signal.signal(number, _end)
+    # By default SIGHUP would kill a node that is still starting. Changed files are noticed anyway.
+    signal.signal(signal.SIGHUP, lambda *_: None)
     config = load_config(options)
     await_programs(config.data_path, as_json=output == "json")
     load_node()
@@ -67,7 +69,7 @@ def command(output: str, **options: object) -> None:
             runner.run(_run(config, as_json=output == "json", cuts=click.get_current_context().obj))
     finally:
         # Only the heap is left to free. Another signal can't speed that up, and would change the exit code.
-        for number in _STOPS:
+        for number in (*_STOPS, signal.SIGHUP):
             signal.signal(number, signal.SIG_IGN)
         stop_traces()
         stop_logs()
@@ -158,8 +160,6 @@ async def _run(config: NodeConfig, *, as_json: bool, cuts: InjectedPartitions | 
     # The loop's own signal handlers are removed when it closes, and the next signal would then kill the process.
     for number in _STOPS:
         signal.signal(number, stop)
-    # By default SIGHUP would kill a node that is still loading its state. Changed files are noticed anyway.
-    loop.add_signal_handler(signal.SIGHUP, lambda: None)
     await node.start()
     loop.add_signal_handler(signal.SIGHUP, node.reload)
     tune_interpreter()

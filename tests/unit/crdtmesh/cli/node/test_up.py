@@ -1,5 +1,6 @@
-"""What a node says about its data when a second Ctrl-C ends it."""
+"""How `crdtmesh up` handles signals."""
 
+import subprocess
 import sys
 
 import pytest
@@ -19,3 +20,13 @@ def test_second_ctrl_c_warns_of_keys_without_sync_durability(mode, is_qualified,
     said = capfd.readouterr().err
     assert "what was acknowledged is on disk" in said
     assert is_qualified == ("except" in said)
+
+
+def test_sighup_does_not_kill_a_node_that_is_still_importing(tmp_path):
+    # The default action is restored first, because the tests may run under `nohup`.
+    program = (
+        "import signal, sys; from crdtmesh.cli.node import up; signal.signal(signal.SIGHUP, signal.SIG_DFL); "
+        "up.load_node = lambda: (signal.raise_signal(signal.SIGHUP), sys.exit(7)); up.command()"
+    )
+
+    assert 7 == subprocess.run([sys.executable, "-c", program, "--data-dir", tmp_path], check=False).returncode
