@@ -32,7 +32,7 @@ def culprit_among(are_suspects: Sequence[bool]) -> int | None:
 
 
 class Failures:
-    """The failure record of one durable call or message (a *task*), kept in memory by the node that runs it.
+    """The failure record of one durable call or message (`task`), kept in memory by the node that runs it.
 
     Attributes:
         attempts: how many executions count toward the retry policy.
@@ -107,7 +107,7 @@ class Attempts:
         self._pauses.put(failures.task.key, until_ns)
 
     def hurry(self, now_ns: int) -> None:
-        """Makes tasks due now if their last failure was transient, such as a missing host.
+        """Ends the backoff of the tasks whose last failure, such as a missing host, did not count as an attempt.
 
         Complexity: O(failed tasks).
         """

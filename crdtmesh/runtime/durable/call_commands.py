@@ -44,12 +44,13 @@ from crdtmesh.runtime.work_counts import WorkCount
 # The timeout of a request to a peer. A peer that does not respond in time is left out when calls are listed.
 PEER_TIMEOUT_MS: Final = 2_000
 
-# The limit on a cron schedule's argument and metadata. An occurrence's call is stored in one value together with the
-# progress of other schedules, so a larger schedule could be stored but might never run.
+# The size limit of a cron schedule's argument and metadata. Each call that a schedule makes is first stored in a value
+# that also holds the progress of other schedules. A larger call might not fit into that value, and would never run.
 SCHEDULE_BYTES_MAX: Final = values.VALUE_SIZE_BYTES_MAX - (16 << 10)
 
-# The payload prefixes that select what a `CALLS` command asks another node to do. An older node does not know them: it
-# reads the payload as the id of a projection's failing event to retry, finds none, and returns its usual list of calls.
+# Payload prefixes of the `CALLS` request to another node. They select the operation. An older node does not know them,
+# and treats the payload as the id of a projection's event to retry. It finds no such event, and responds with its list
+# of calls.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -175,8 +176,9 @@ class CallCommands:
     def drop(self, caller: CallerId, call_id: int, name: str) -> None:
         """Drops the call, message, job, dead letter or cron schedule with this id.
 
-        The id may also name a projection's record of missed events, which is dropped, or its failing event, which is
-        skipped. A schedule that an actor's code declares cannot be dropped.
+        The id may also belong to a projection. If it names a record of missed events, the record is dropped. If it
+        names an event that keeps failing, the event is skipped. A schedule that an actor's code declares cannot be
+        dropped.
 
         The reply is STATE_UNCHANGED if the id is unknown.
         """
@@ -244,9 +246,9 @@ class CallCommands:
     ) -> None:
         """Keeps the calls with this id from starting here and on all linked nodes, then passes their rows to `done`.
 
-        A node that has not received one of the calls yet cannot find it by the caller's id, and might start it on
-        arrival. In that case all nodes are asked once more, with ids that are derived from the calls' keys
-        (`expected`).
+        A node that has not received a call yet cannot find it by the caller's id, and might start it on arrival. In
+        that case the request is repeated once. `expected` then lists the calls by the ids that `id_of` derives from
+        their keys, which a node can block in advance.
         """
         own = self._withhold(system, name, expected)
 

@@ -43,8 +43,9 @@ class CallIndex:
         self._calls: dict[EntryKey, Indexed] = {}
         # Interns recent values of `_calls`, which saves memory because many calls have the same target.
         self._shared: dict[Indexed, Indexed] = {}
-        # Maps a job's id to the due time and fields of the stored call that runs the job. To halve their memory, such
-        # calls are left out of `_calls` and `_by_id`, except a job's second call and a call with a caller-assigned id.
+        # Maps a job's id to the due time and fields of the call that runs the job. Such calls are left out of `_calls`
+        # and `_by_id`, which halves their memory. A call is indexed there instead if it has a caller-assigned id, or if
+        # its job already has a call here.
         self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()
@@ -99,7 +100,7 @@ class CallIndex:
             self._by_id[name] = (*self._by_id.get(name, ()), key)
 
     def keys(self, name: str) -> tuple[EntryKey, ...]:
-        """Returns the keys of the calls whose key-derived id (`id_of`) or caller-assigned id is `name`."""
+        """Returns the keys of the calls with this id. It may be the caller's id for a call, or the id from `id_of`."""
         self.index_pending(len(self._pending))
         keys, of_job = self._by_id.get(name, ()), self._key_of_job(name)
         return keys if of_job is None else (of_job, *keys)
@@ -125,7 +126,7 @@ class CallIndex:
 def id_of(key: EntryKey) -> str:
     """Returns the id by which operators and other nodes refer to a task: its job id, or else a hash of its key.
 
-    This *stored id* is the same on every node, and is distinct from an id that the caller has assigned.
+    The id is the same on every node. It is not the id that a caller may have assigned to the call.
     """
     return job_in(key) or hashed_id(*key)
 

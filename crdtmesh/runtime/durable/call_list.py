@@ -275,7 +275,7 @@ class CallList:
         return self._row(call, call.key, WAITING, max(call.asked_ms, again_ms), reason)
 
     def _row(self, call: ScheduledCall, key: EntryKey, phase: str, at_ms: int, reason: str) -> ListedCall:
-        """Returns a task's row. If the id that its caller chose is ambiguous, the row has the stored id (`id_of`)."""
+        """Returns a task's row for operators. If its caller-assigned id is not unique, the row shows `id_of(key)`."""
         row = row_of(call, key, phase, at_ms, reason)
         if call.call_id and (self._index.keys(call.call_id) or self._dead_letters.index.keys(call.call_id)) != (key,):
             return row._replace(id=id_of(key))

@@ -25,8 +25,8 @@ class _Ready:
     Attributes:
         count: the number of due calls, including calls that the dispatcher has taken.
         heap: the calls that were not taken, by due time.
-        foreign: (due time, key) of calls that were submitted at other nodes, and were set aside because this node had
-            no majority and so could run only the calls submitted at it.
+        foreign: (due time, key) of the calls that were skipped while this node had no majority. They were submitted at
+            other nodes, and a node without a majority runs only its own calls.
     """
 
     __slots__ = ("count", "foreign", "heap")
@@ -62,8 +62,8 @@ class CallQueue:
         if call.key in self._due:
             return
         now_ms = self._kernel.agreed_ms
-        # `order_ms` only decides the order within the queue. It is capped, because a call without a delay may carry a
-        # time from a clock that was far ahead, and would then stay last in line for that long.
+        # `order_ms` only orders the queue. A call without a delay may carry a time from a clock that was far ahead. The
+        # cap keeps such a call from staying last in line until that time.
         task_list, order_ms = TaskList(CallKind.CALL, call.actor), min(call.at_ms, now_ms + DRIFT_MS_MAX)
         action = declared_as(call.actor), call.action
         # A due time in 1970 means "at once", so such a call's wait starts now.
@@ -101,7 +101,7 @@ class CallQueue:
     # --- `Source`
 
     def take_woken(self) -> Iterable[TaskList]:
-        """Returns the per-actor lists of calls that have gained due calls or become empty since the last call."""
+        """Returns and resets the set of actors (as `TaskList`s) that have gained due calls or have none left."""
         woken, self._woken = self._woken, {}
         return woken
 
@@ -145,7 +145,7 @@ class CallQueue:
         """Does nothing, because the queue keeps no record of attempts."""
 
     def put_back(self, task_list: TaskList, task: ScheduledCall) -> None:
-        """Queues a call again that the dispatcher had taken, unless the call has been removed since."""
+        """Requeues a call that `take` has handed out, unless the call has been removed since."""
         if task.key in self._taken:
             self._taken.remove(task.key)
             self._ready[task_list].heap.put(task.key, self._due[task.key][1])

@@ -56,8 +56,8 @@ class Cancellation:
         The pairs include the calls with this id that have ended here recently.
 
         Args:
-            expected: the key-derived ids (`id_of`) of matching calls that other nodes have, and that may still arrive
-                here.
+            expected: the ids, from `id_of`, of matching calls that other nodes have reported. These calls are kept from
+                starting even if they arrive here later.
         """
         self._dispatcher.withhold_ids(expected)
         calls = [call for call in map(self._calls.find, self._index.named(system, call_id)) if call is not None]

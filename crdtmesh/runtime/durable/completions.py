@@ -50,14 +50,16 @@ class Completions:
         self._pins = pins
         self._batch: list[ScheduledCall] = []
         self._batch_ns = 0
-        # For each task in the batch whose target keeps a deduplication record (a pin) for it: the key of the target's
-        # state.
+        # Maps a task in `_batch` to the key of the actor state that holds a deduplication record for it, if any.
         self._pinned: dict[EntryKey, EntryKey] = {}
         self._confirming: dict[Hashable, list[tuple[EntryKey, bytes]]] = {}
         self._tickets = 0
 
     def complete(self, task: ScheduledCall, type_url: str, payload: bytes, pinned_in: EntryKey | None) -> None:
-        """Queues a successful task for removal by `flush`, and stores its reply call if a publisher asked for one.
+        """Queues a successful task for removal by `flush`.
+
+        If the task is a message whose publisher wants a reply, also stores a call that takes the result to the
+        publisher.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
@@ -74,7 +76,10 @@ class Completions:
             self._pinned[task.key] = pinned_in
 
     def fail(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
-        """Makes a task a dead letter (`DeadLetters.add`), emits `OneWayCallFailed`, and stores any reply call.
+        """Makes a task a dead letter, and emits `OneWayCallFailed`.
+
+        If the task is a message whose publisher wants a reply, also stores a call that reports the failure to the
+        publisher.
 
         Raises:
             ReplicationError: the node is read-only; the next owner runs the task again.
@@ -105,9 +110,10 @@ class Completions:
         return batch
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles whether a majority has confirmed the removal of completed tasks. Ignores other components' tickets.
+        """Handles the outcome of waiting for a majority to store the removal of completed tasks.
 
-        If a majority has the removals, the targets' states may drop their deduplication records (pins) for these tasks.
+        After a confirmation, the target actors may drop their deduplication records for these tasks. Tickets of other
+        components are ignored.
         """
         pins = self._confirming.pop(ticket, None)
         if pins is not None and is_confirmed:

@@ -55,7 +55,7 @@ def actor_of(key: EntryKey) -> ActorAddress:
 
 
 def name_in_bucket(schedule: EntryKey) -> bytes:
-    """Returns the hash that identifies a schedule within the register that holds its progress (its bucket)."""
+    """Returns the hash that identifies a cron schedule within a register that holds many schedules' progress."""
     return blake2b(schedule.key.encode(), digest_size=_NAME_BYTES).digest()
 
 
@@ -72,9 +72,10 @@ def is_bucket(key: EntryKey) -> bool:
 
 
 def proposer_of(bucket: EntryKey) -> ActorAddress:
-    """Returns a made-up actor address whose owner is the node that writes this register of cron progress.
+    """Returns a synthetic actor address that is used to choose which node writes a register of cron progress.
 
-    Each register has a different address, which spreads an actor's registers over the nodes that host the actor.
+    The node that owns the address writes the register. Each register has a different address, which spreads an actor's
+    registers over the nodes that host the actor.
     """
     actor = actor_of(bucket)
     return ActorAddress(bucket.system, bucket.key.rpartition(SEPARATOR)[2], actor.name)

@@ -28,8 +28,8 @@ class CronSchedule(NamedTuple):
         actor, action, type_url, payload, metadata: the call that each occurrence makes.
         times: the cron expression and its zone.
         by: the name of the caller that created it; empty if its actor declares it.
-        last_ms: the next occurrence is the first after this time, in Unix milliseconds. In the stored value this field
-            is the schedule's creation time, because progress is stored separately (`cron_progress`).
+        last_ms: the time after which the next occurrence is due, in Unix milliseconds. The stored value always has the
+            schedule's creation time here, because progress is stored separately (`cron_progress`).
     """
 
     actor: ActorAddress

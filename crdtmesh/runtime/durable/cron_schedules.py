@@ -51,9 +51,9 @@ from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import DurableCall, place_of
 from crdtmesh.runtime.state.linearizable_registers import found_in
 
-# A *claim* is the compare-and-set that records the progress of a group (bucket) of cron schedules and stores their due
-# calls. It takes two round trips to the voters. These constants limit the claims in flight, and the calls and payload
-# bytes in one claim.
+# A *claim* is one compare-and-set that advances a group of cron schedules and stores their due calls. It takes two
+# round trips to the voters. These constants limit the number of claims in flight, the calls in one claim, and the
+# payload bytes in one claim.
 BUCKETS_IN_FLIGHT_MAX: Final = 4
 TICKS_MAX: Final = 32
 TICKS_BYTES_MAX: Final = 256 << 10
@@ -61,7 +61,7 @@ TICKS_BYTES_MAX: Final = 256 << 10
 CLAIM_TIMEOUT_MS: Final = 5_000
 
 ORPHAN_TIMEOUT_NS: Final = UPGRADE_MS_MAX * MS_NS
-"""A schedule that an actor's code declares is removed when no node has had a host for the actor for this long."""
+"""How long an actor may lack a host on all nodes before the cron schedules that its code declares are removed."""
 
 AHEAD_MS_MAX: Final = 3 * 3_600_000
 """How far in the future the stored time of a cron schedule's last run may be and still be trusted.
@@ -80,8 +80,8 @@ class _CachedSchedule:
         value: the stored bytes.
         schedule: the decoded schedule, with `last_ms` advanced to its last handled due time.
         created_ms: the stored time of its creation.
-        reset_ms: when this node found the creation time or the last handled due time to be more than `AHEAD_MS_MAX` in
-            the future; 0 if neither is.
+        reset_ms: when this node noticed that the stored creation time or progress is more than `AHEAD_MS_MAX` in the
+            future. This time is used in place of the wrong time. 0 if both stored times are plausible.
         due_ms: its next occurrence.
     """
 
@@ -128,8 +128,8 @@ class CronSchedules:
         workflows: writes linearizable registers.
         owns: returns whether the rendezvous hash proposes this node for an actor.
         is_offered: returns whether any node has a host of an actor.
-        redeclare: queues an actor, so that `declare` is called for it again if this node owns it. Returns False if the
-            actor is stopped.
+        redeclare: requests another call of `declare` for an actor, which happens only if this node owns the actor.
+            Returns False if the actor is stopped.
 
     Attributes:
         problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
@@ -153,9 +153,9 @@ class CronSchedules:
         self._redeclare = redeclare
         self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
         self._buckets: dict[EntryKey, _Bucket] = {}
-        # The keys of the buckets (registers with the progress of many schedules) that need a write. `_ready`: a
-        # schedule is due, or the value still embeds calls from an earlier write. `_waiting`: this node has no majority.
-        # `_taking`: the write is in flight.
+        # A bucket is a register with the progress of many schedules. `_ready` has the buckets that need a write,
+        # because a schedule is due or the value still embeds calls from an earlier write. `_waiting` has the buckets
+        # that wait until this node has a majority, and `_taking` those whose write is in flight.
         self._ready: dict[EntryKey, None] = {}
         self._waiting: dict[EntryKey, None] = {}
         self._taking: set[EntryKey] = set()
@@ -217,7 +217,7 @@ class CronSchedules:
         self._schedule_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
     def _stored(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
-        """Returns the value of a cron entry, and the outbox calls that are still embedded in it."""
+        """Returns a cron entry's value, and the calls embedded in it, which must be moved out before they can run."""
         entry = self._kernel.replica.written(key)
         kept = None if entry is None else opaque.current(entry.store)
         return found_in(kept).value, opaque.lineage_of(kept).calls
@@ -260,7 +260,7 @@ class CronSchedules:
         return now_ms > 0 and time_ms > now_ms + AHEAD_MS_MAX  # `now_ms` is 0 while the runtime is constructed
 
     def _reset_progress(self) -> None:
-        """Recomputes all due times after the clock was set back, ignoring last runs that now seem far in the future."""
+        """Recomputes all due times after the clock was set back, because stored progress may now seem far ahead."""
         self._highest_ms = 0
         for key, known in [pair for found in self._known.values() for pair in found.items()]:
             self._schedule_next(key, known, self._buckets[bucket_of(key)].taken.get(name_in_bucket(key), NO_PROGRESS))
@@ -361,10 +361,11 @@ class CronSchedules:
     # --- occurrences
 
     def due(self, key: EntryKey) -> None:
-        """Handles a wake-up for a cron schedule, or for a register with the progress of many schedules (a bucket).
+        """Handles a cron entry that the scheduler reports as due.
 
-        If there may be calls to store, queues the bucket for `take`. Also retries the creation or removal of a
-        declared schedule.
+        The entry is a schedule, or a *bucket*: a register with the progress of many schedules. If there may be calls to
+        store, the bucket is queued for `take`. If a schedule from an actor's code could not be created or removed, that
+        is retried.
         """
         actor = actor_of(key)
         if key in self._to_check and key not in self._changing:
@@ -423,7 +424,10 @@ class CronSchedules:
         self._waiting.clear()
 
     def _postpone(self, bucket: _Bucket) -> None:
-        """Postpones the due schedules of a bucket that this node does not own, and removes orphaned schedules."""
+        """Rechecks due cron schedules later, because another node is expected to start them.
+
+        Also removes a schedule from an actor's code if that actor has had no host for a day.
+        """
         due, bucket.due = bucket.due, {}
         for key in due:
             self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
@@ -431,9 +435,10 @@ class CronSchedules:
                 self._remove_if_orphaned(key, known.schedule)
 
     def _take(self, key: EntryKey, bucket: _Bucket) -> None:
-        """Stores the calls of due cron schedules, atomically with their progress in the register `key` (their bucket).
+        """Stores the calls of due cron schedules, atomically with the schedules' progress in the register `key`.
 
-        Of a schedule's missed due times, only the latest gets a call, and only if the previous call has ended.
+        If a schedule has missed several due times, only the latest gets a call. No call is made while the schedule's
+        previous call has not ended.
         """
         value, inside = self._stored(key)
         before = value if isinstance(value, bytes) else None

@@ -150,9 +150,10 @@ class DeadLetters:
 
 
 def _shortened(call: ScheduledCall) -> ScheduledCall:
-    """Returns a task with only what identifies it, which always fits a dead letter.
+    """Returns a task without its argument and most of its metadata, so that it always fits into a dead letter.
 
-    The names are truncated too, because an outbox call is stored before its target is checked.
+    The actor and action names are truncated too. A turn may have stored a call with names of any length, because they
+    are validated only when the call runs.
     """
     ids = {name: text[:NAME_SIZE_BYTES_MAX] for name, text in call.metadata.items() if name in _ID_METADATA}
     actor, caller = _truncated(call.actor), None if call.caller is None else _truncated(call.caller)

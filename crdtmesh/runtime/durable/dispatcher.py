@@ -44,7 +44,10 @@ IN_FLIGHT_PER_ACTOR_MAX: Final = 256
 IN_FLIGHT_MAX: Final = 16_384
 
 SLICE: Final = 1_000
-"""The budget of one loop iteration, in tasks started plus actors checked for due tasks. Each takes about 20 µs."""
+"""Bounds the work of starting tasks in one batch, so that the event loop is not blocked.
+
+Each task that is started counts as one, and so does each actor that is checked for due tasks. Each takes about 20 µs.
+"""
 
 SWEEP_NS: Final = 1_000_000_000
 SWEEP_MAX: Final = 256
@@ -96,7 +99,7 @@ class _Run:
 
 
 class _Lane:
-    """Counts an actor's calls and messages in flight. `blocked` has its lists of due tasks that hit the limit."""
+    """One actor's number of calls and messages in flight, and its task lists that wait for that number to fall."""
 
     __slots__ = ("blocked", "count")
 
@@ -145,8 +148,8 @@ class Dispatcher:
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight = 0
-        # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by queue,
-        # a set of tasks that one node owns.
+        # `_runs` has the tasks that have started and whose completion is not written yet. `_busy` counts them by queue.
+        # A queue is a set of tasks that one node owns.
         self._runs: dict[EntryKey, _Run] = {}
         self._busy: Counter[str] = Counter()
         # `_lost` has the tasks whose host died in this loop iteration. Tasks that are suspected of crashing hosts run
@@ -228,14 +231,14 @@ class Dispatcher:
     def tick(self) -> list[TaskList]:
         """Starts the tasks that may start now.
 
-        Once per second, it also rechecks some of the per-actor task lists that this node was not allowed to run, and
-        returns these lists.
+        Once per second, it also rechecks some actors whose due tasks this node was not allowed to run. It returns the
+        task lists of these actors, so that the caller can look for calls to actors that do not exist.
         """
         now_ns, parking = self._kernel.now_ns, self._parking
         for failures in self.attempts.due(SLICE, now_ns):
             self._put_back(failures.task_list, failures.task)
-        # Tasks that are suspected of crashing hosts run one at a time. The next one is queued again instead of started,
-        # because this node may no longer own it.
+        # Tasks that are suspected of crashing hosts run one at a time. The next suspect is requeued and not started
+        # directly, because this node may no longer own it.
         if self._suspects and self._suspect is None:
             suspect = self._suspects.popleft()
             self._put_back(suspect.task_list, suspect.task)
@@ -319,8 +322,9 @@ class Dispatcher:
     def _admit(self, run: _Run) -> None:
         key = run.task.key
         if (running := self._runs.get(key)) is not None:
-            # A task with this key is running. If the task was removed and stored again, that attempt decides its
-            # outcome. A duplicate of a message is stored separately and needs its own removal, so it is kept for later.
+            # A task with this key is already running. If this is the same task, removed and stored again, the running
+            # attempt covers it. If it is a second copy of a message, it needs its own removal, so it is requeued when
+            # the attempt ends.
             if run.task.removal != running.task.removal:
                 running.copy = run.task
             return
@@ -350,8 +354,8 @@ class Dispatcher:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
             is_open = partial(self._sources[run.task_list.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))
-        # If a turn requested this call with a job id, the call must submit the job instead of running the action. A
-        # nonzero `scheduled_ms` makes the router do that.
+        # A stored call with a job id must submit that job, and not run the action directly. A nonzero `scheduled_ms`
+        # makes the router submit it.
         submitted_ms = kernel.agreed_ms if JOB_METADATA in metadata else 0
         run.number = self._workflows.call(
             task.actor,
@@ -422,7 +426,8 @@ class Dispatcher:
     def _release(self, run: _Run) -> None:
         """Stops tracking a task that has ended or awaits a retry.
 
-        If it was the last running task of its queue (the unit of ownership), another node may now become the owner.
+        Tasks are owned in sets called queues. When a queue's last running task is released, another node may take the
+        queue over.
         """
         name = run.queue.name
         del self._runs[run.task.key]

@@ -43,8 +43,9 @@ class OutboxRelay:
     def run(self, *, now_ns: int) -> None:
         """Moves the outbox calls that a majority has just confirmed out of their states, so that they can run.
 
-        A turn that requested one of these calls is answered once a majority has the move. If the move fails, that turn
-        is in doubt (`InDoubtWrites`). The other waiting turns are answered now.
+        The reply of a turn that requested one of these calls is held until a majority has stored the move. If the move
+        fails, that turn's outcome is in doubt (`InDoubtWrites`). Waiting turns that requested none of these calls get
+        their replies now.
         """
         turns, self._replies.awaiting_relay = self._replies.awaiting_relay, []
         confirmed: dict[Activation, set[str]] = {}

@@ -14,8 +14,9 @@ from crdtmesh.runtime.state.opaque_state import lineage_in
 def is_own(kernel: Kernel, key: EntryKey, dot: Dot, state_key: str) -> bool:
     """Whether a task was submitted at this node, even if the node has restarted since.
 
-    If the task was written with an opaque state under a ballot, another node could take over that state and run the
-    task too. Such a task counts only if no majority can form without this node, which rules out a takeover.
+    A node without a majority runs only such tasks. There is one exception: if the task was written with an actor's
+    state under a ballot, another node could take over the state and run the task too. The result is then False, unless
+    no majority can form without this node.
 
     Args:
         key: the entry that holds the task.

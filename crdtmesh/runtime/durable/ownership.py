@@ -45,9 +45,9 @@ BUCKETS: Final = 64
 WRITE_TIMEOUT_MS: Final = 5_000
 
 WRITE_PAUSE_NS: Final = 1_000_000_000
-"""The pause after writing which node owns a task queue, before a failed write is retried or the queue is passed on.
+"""How long a node waits after it has written a task queue's owner, before it retries or passes the queue on.
 
-It lets the nodes' member lists converge, so that the queue does not bounce between nodes.
+The pause lets the nodes' member lists converge, so that the queue does not bounce between nodes.
 """
 
 PREVIOUS_WAIT_NS: Final = 10_000_000_000
@@ -80,14 +80,16 @@ class Permit(enum.Enum):
 
 
 class Queue(NamedTuple):
-    """A set of durable calls and messages that one node at a time runs: those of an actor, or of some instances.
+    """A set of durable calls and messages that one node at a time runs.
+
+    It has the tasks of one actor, or the tasks of a share of a template's instances.
 
     Attributes:
         name: identifies the queue, on every node.
         actor: the actor for which the queue was looked up. The address of an instance includes its template.
         hashed: the address whose rendezvous hash proposes the owner.
-        needs_majority: the target's state is written under ballots, so the node that has activated the target runs the
-            queue, and no owner is recorded.
+        needs_majority: the target's state is written under ballots. The node that has activated the target then runs
+            the queue, so no owner is recorded.
     """
 
     name: str
@@ -108,7 +110,7 @@ class _Record(NamedTuple):
 
 
 class _Holding:
-    """A queue of durable calls and messages that this node has become the owner of since it last started.
+    """A queue of durable calls and messages whose ownership this process has acquired.
 
     Attributes:
         record: the value that this node wrote to the register that names the queue's owner.
@@ -178,9 +180,9 @@ class Ownership:
         if state is not LeaseState.CURRENT:
             return self._without_majority(queue, is_survivor=state is LeaseState.SURVIVOR)
         if queue.needs_majority and self._kernel.records_owners and not self._hosts.has_host(queue.actor):
-            # Without a host, this node cannot know whether the actor writes its opaque state at the level `local`. If
-            # it does, a register names the queue's owner. That may still be this node, which must then transfer the
-            # queue.
+            # This node has no host of the actor, so it cannot tell whether the actor writes at the level `local`. Such
+            # an actor uses no ballots, and a register names its queue's owner. Check that register, because it may
+            # still name this node, which must then transfer the queue.
             queue = _recorded_queue(queue.actor)
         if queue.needs_majority or not self._kernel.records_owners:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
@@ -192,7 +194,7 @@ class Ownership:
         return holding is not None and holding.record == self._record(name)
 
     def changed(self, key: EntryKey) -> str:
-        """Handles a changed `_mesh` entry. Returns a queue's name if the entry records its owner, and otherwise ""."""
+        """Handles a changed internal entry. If it records a task queue's owner, returns the queue's name; else ""."""
         if key.key.startswith(_STAND_IN_PREFIX) and key.type_name == _STAND_IN_TYPE:
             self._read_stand_in(key)
         elif key.key.startswith(_QUEUE_PREFIX) and key.type_name == OPAQUE_TYPE:
@@ -211,9 +213,10 @@ class Ownership:
         return sorted(self._stand_ins.get(self._node, ()))
 
     def stand_in(self, queue: Queue) -> None:
-        """If this node has no majority, records that it is about to run a queue's tasks anyway (as a *stand-in*).
+        """Records that this node is about to run a queue's tasks without a majority. Does nothing if it has a majority.
 
-        The record is replicated, so when the partition heals the queue's owner waits until `stand_down` removes it.
+        The record is replicated. When the partition heals, the queue's owner waits until `stand_down` removes the
+        record.
         """
         if self._kernel.records_owners and not self._kernel.lease.is_current:
             self._change_stand_in("add", queue.name, is_listed=False)
@@ -258,9 +261,10 @@ class Ownership:
         return self._has_caught_up(name, holding) and not self._has_stand_in(name)
 
     def _may_replace(self, owner: str) -> bool:
-        """Whether a queue's owner may be replaced: its disk has failed, or it is dead and a majority has no link to it.
+        """Whether this node may replace a queue's owner.
 
-        Always False just after this node regained its majority, because its member list may still be outdated.
+        It may if the owner's disk has failed, or if the owner is considered dead and a majority has no link to it. The
+        result is always False just after this node has regained its majority, because its member list may be outdated.
         """
         if not self._kernel.lease.may_take_over:
             return False
@@ -307,8 +311,8 @@ class Ownership:
     def _write(self, name: str, before: _Record | None, owner: str, previous: str) -> None:
         """Sets a queue's owner by compare-and-set.
 
-        A node that names itself holds the queue once a majority confirms. Does nothing for `WRITE_PAUSE_NS` after a
-        failed write.
+        If the new owner is this node, it holds the queue once a majority has confirmed the write. For `WRITE_PAUSE_NS`
+        after a failed write, this method does nothing.
         """
         if self._wrote_recently(name) and self._written[name][1]:
             return

@@ -36,7 +36,7 @@ class Parking:
         self._ready[task_list] = None
 
     def wake_queue(self, name: str) -> None:
-        """Asks the dispatcher to retry the task lists that were set aside for a queue, whose owner may have changed."""
+        """Asks the dispatcher to retry the due tasks that `park` set aside for a queue, whose owner may be new."""
         for task_list in self._parked.pop(name, {}):
             del self._queue_of[task_list]
             self._ready[task_list] = None
@@ -62,9 +62,9 @@ class Parking:
         self._parked.setdefault(name, {})[task_list] = None
 
     def probe(self, most: int) -> list[TaskList]:
-        """Has the dispatcher retry one set-aside task list from each of up to `most` queues, and returns those lists.
+        """Retries a sample of the tasks that this node could not run, to detect unreported changes of ownership.
 
-        The queues take turns. This periodic probe notices changes of a queue's owner that no event reports.
+        One parked task list is woken from each of up to `most` queues, round-robin. Returns these lists.
         """
         found: list[TaskList] = []
         for _ in range(min(most, len(self._parked))):

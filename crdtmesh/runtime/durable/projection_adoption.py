@@ -23,7 +23,10 @@ UNKNOWN: Final = -1
 
 
 class StoredOffsets:
-    """Matches a projection's stored offsets to its handlers after an upgrade. A method may scan all followed actors."""
+    """Matches the offsets that an older release stored for a projection to the projection's current handlers.
+
+    `is_used` and `adopted` may scan all actors that the projection follows.
+    """
 
     def __init__(self, replica: Replica, actor: ActorAddress) -> None:
         self._replica = replica
@@ -58,12 +61,14 @@ class StoredOffsets:
         return min(times) if times else None
 
     def adopted(self, tracks: Sequence[Track]) -> dict[tuple[bytes, int], int]:
-        """Returns the older release's offsets that renamed handlers inherit, by offset name and history generation.
+        """Finds the offsets that an older release stored for handlers that have since been renamed.
 
-        An old offset is matched to its source (a followed actor) by the generation of the source's history, which
-        changes when an actor is recreated. Sources that were created in the same millisecond have the same generation,
-        so their offsets can be assigned only if the projection had applied all their events. Otherwise the offset is
-        UNKNOWN, until the program states the method's old name with `was=`.
+        The result is keyed by the offset's new name and by the generation of the followed actor's history. The
+        generation is the history's creation time, and is what links an old offset to its actor.
+
+        Actors that were created in the same millisecond share a generation. Their offsets can be assigned only if the
+        projection had applied all their events. Otherwise they are UNKNOWN until the program states the method's old
+        name with `was=`.
         """
         orphans = dict(self.offsets)
         found: dict[tuple[bytes, int], int] = {}

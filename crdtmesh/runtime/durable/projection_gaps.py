@@ -163,10 +163,10 @@ class Gaps:
                 self._store(following.actor, name, gap._replace(missed=missed) if missed > 0 else None)
 
     def verify(self, actor: ActorAddress) -> None:
-        """Compares a projection's offsets with the events of deleted actors that are recorded as missed by it.
+        """Corrects a projection's list of missed events, by removing events that its offsets show as applied.
 
-        The node that deleted a followed actor may have had outdated offsets, and so may have counted applied events as
-        missed. These events are removed from the gaps.
+        The node that deleted a followed actor may have had outdated offsets, and so may have listed applied events as
+        missed.
         """
         deleted = [gap for gap in self.by_actor.get(actor, {}).values() if gap.cause == DELETED and gap.source]
         for following in self._tracks.active(actor) if deleted else ():

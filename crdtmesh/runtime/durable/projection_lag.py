@@ -17,9 +17,8 @@ from crdtmesh.runtime.state.history.offsets import generation_of, offset_in
 from crdtmesh.runtime.state.history.reading import events_after, last_event_before, tail_in
 from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
-# Bounds the cost of measuring a projection's lag. For each handler, one request checks at most this many followed
-# actors from each of three sets: known to have unapplied events, changed, and never checked. One actor takes about 30
-# µs.
+# Bounds the cost of measuring a projection's lag. The actors that a handler follows are in three sets: lagging,
+# changed, and never checked. One measurement checks at most this many actors from each set, at about 30 µs each.
 MEASURED_MAX: Final = 128
 
 # To compute the lag of a handler that wants only the events of some actions (`Follow.routes`), at most this many events
@@ -28,7 +27,10 @@ _FILTERED_MAX: Final = 256
 
 
 class Unapplied(NamedTuple):
-    """One actor's events that a projection has yet to apply: their count, and the first's sequence number and time."""
+    """The events of one actor that a projection has not applied yet.
+
+    `events` is their count. `first` and `oldest_ms` are the sequence number and the time of the earliest.
+    """
 
     events: int = 0
     first: int = 0
@@ -51,7 +53,9 @@ def unapplied(
     after: int = 0,
     places: bytes | None = None,
 ) -> Unapplied:
-    """Counts a followed actor's events after `after` and up to `last` that a handler wants and has not applied.
+    """Counts the events of a followed actor that a projection's handler wants and has not applied yet.
+
+    Only sequence numbers above `after` and up to `last` are considered.
 
     Args:
         places: the encoded offsets from the projection's state, if the caller has already read them.
@@ -72,8 +76,8 @@ def unapplied(
     wanted = [(place, event.at_ms) for place, event in read if follow.action_for(event.action)]
     if wanted:
         return Unapplied(len(wanted) + last - after - len(read), wanted[0][0], wanted[0][1])
-    # The handler wants none of the events that were read. Its offset never advances over such events, so they may be
-    # long past and say nothing about the lag. Check the latest events instead.
+    # The handler wants none of the events that were read. Unwanted events do not advance its offset, so they may be old
+    # without implying any lag. Check the latest events instead.
     if follow.routes and read and read[-1][0] < last:
         return unapplied(replica, following, source, last, max(read[-1][0], last - _FILTERED_MAX), places)
     return Unapplied(last - after - len(read), after + len(read) + 1, 0)

@@ -40,8 +40,8 @@ from crdtmesh.runtime.state.linearizable_registers import live_lineage
 
 ASK_TIMEOUT_NS: Final = 5_000_000_000
 
-# The pause before a projection's stored handler identities (tracks) are read again, after an attempt failed for lack of
-# a majority.
+# Before a projection starts, the record of its handlers is read from a majority. This is the pause before that step is
+# retried.
 _RESOLVE_AGAIN_NS: Final = 500_000_000
 
 
@@ -131,9 +131,9 @@ class ProjectionSources:
         self._arm = arm
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
-        # For projections that an older release created: the lists of actions that hosts on other nodes have declared.
-        # They reveal a method's name before a rename. They are remembered because those hosts may be offline when this
-        # node becomes the owner.
+        # The action names that hosts on other nodes have declared, for projections that an older release created. They
+        # reveal what a renamed method used to be called. They are remembered because those hosts may be offline when
+        # this node starts the projection.
         self._seen_actions: dict[ActorAddress, list[Sequence[str]]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
@@ -158,8 +158,7 @@ class ProjectionSources:
             if actor in self.owned:
                 self.owned[actor].definition = definition
             return
-        # An actor that used to be a projection is registered too, so that its stored handlers (tracks) get marked as
-        # inactive.
+        # An actor that used to be a projection is registered too, so that its stored handlers get marked as inactive.
         if definition.follows or before is not None or self.tracks.active(actor):
             self._declared[actor] = definition
             self._release(actor)
@@ -237,10 +236,10 @@ class ProjectionSources:
         return generation_of(live_lineage(self._replica.written(state_of(actor))).places)
 
     def begin(self, key: EntryKey) -> None:
-        """Takes the next step in starting a projection, when the scheduler reports one of its hidden entries as due.
+        """Takes the next step in starting a projection. `key` is one of its hidden entries, which has become due.
 
-        For the entry with its tracks (the stored identities of its handlers), reads them from a majority. For the entry
-        with a handler's start time, schedules a check for new events at all actors that the handler follows.
+        If the entry records the projection's handlers (its *tracks*), it is read from a majority. If it holds a
+        handler's start time, all actors that the handler follows are checked for new events.
         """
         actor = owner_of(key)
         owned = self.owned.get(actor)
@@ -372,9 +371,10 @@ class ProjectionSources:
         return (earlier[0] if len(earlier) == 1 else follow.action), False
 
     def _adopt_start_times(self, actor: ActorAddress, tracks: Sequence[Track]) -> None:
-        """Gives handlers that may have been renamed during an upgrade the earliest stored start time that is unused.
+        """Restores the start times of handlers that may have been renamed during an upgrade.
 
-        Older releases stored the time from which a handler gets events under the method's name, so a rename orphans it.
+        A handler gets only the events after its start time. Older releases stored that time under the method's name, so
+        a rename orphans it. Each such handler gets the earliest orphaned start time.
         """
         heirs = [track for track in tracks if track.adopted_ms and not track.follow.from_start]
         since_ms = StoredOffsets(self._replica, actor).orphaned_since_ms(tracks) if heirs else None

@@ -24,7 +24,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE, Follow, Handler
 from crdtmesh.runtime.state.history.offsets import SOURCE_BYTES
 
 FOLLOWS_MARK: Final = f"{SEPARATOR}follows{SEPARATOR}"
-"""Key infix, after a projection's key, of the entries with its handlers, their start times and missed events."""
+"""Marks the keys of a projection's hidden entries, which hold its handlers, their start times and its missed events."""
 
 TRACKS_MARK: Final = f"{FOLLOWS_MARK}tracks"
 MAP_TYPE: Final = "LWWMap"
@@ -48,7 +48,7 @@ class ProjectionSource(NamedTuple):
 
     @property
     def since(self) -> EntryKey:
-        """The key of the entry that stores from which time the handler gets events, unless it has `from_start`."""
+        """The key of the entry with the time from which the handler gets events. Unused if `from_start` is set."""
         name = self.name_of(ActorAddress(self.actor.system, self.follow.source)).hex()
         return EntryKey(self.actor.system, f"{state_key(self.actor)}{FOLLOWS_MARK}{name}", SINCE_TYPE)
 
@@ -174,8 +174,9 @@ def _overlap(track: Track, handler: Handler) -> bool:
     return not track.events or not handler.events or not set(track.events).isdisjoint(handler.events)
 
 
-# The rules that match a declared handler to a stored identity (a track), strongest first. Equal event classes rank
-# above an equal name, so that two methods keep their offsets if they swap names.
+# The rules that match a declared handler to a `Track`, the stored identity under which it keeps its offsets. The
+# strongest rule comes first. Equal event classes rank above an equal name, so that two methods keep their offsets if
+# they swap names.
 _RULES: Final[tuple[Callable[[Track, Handler], bool], ...]] = (
     lambda track, handler: track.follow.action == handler.action and track.events == handler.events,
     lambda track, handler: track.follow.action in handler.was,

@@ -15,7 +15,7 @@ from crdtmesh.runtime.turns.replies import Replies
 
 
 class ViewCalls:
-    """Passes calls of views (SQL queries over a projection's rows) to the node's query service, and replies to them.
+    """Passes calls of views to the node's query service, and replies. A view is an SQL query of a projection's rows.
 
     Attributes:
         on_query: gets the number of a turn and its call. The service must later call `answer` or `fail`.
@@ -34,7 +34,7 @@ class ViewCalls:
         self._kernel.view_tables = dict(tables)
 
     def changed(self, key: EntryKey) -> None:
-        """Reports a changed state, or one of its hidden entries, to the SQL query service, as it may hold view rows."""
+        """Reports a changed entry to the SQL query service, because the entry may hold rows that views query."""
         if self._kernel.view_tables:
             self.on_change(key)
 

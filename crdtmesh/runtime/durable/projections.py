@@ -114,8 +114,8 @@ class _Batch:
     """Events of one followed actor that are in flight to one handler of a projection.
 
     Attributes:
-        unanswered: how many events have no outcome yet; 0 before they are sent, while a majority confirms them or the
-            offset.
+        unanswered: how many of the sent events have no outcome yet. It is 0 while the batch still waits for a majority
+            to confirm the events or to report the handler's offset.
         has_progressed: at least one event was applied.
         failure: the failure that stopped the remaining events.
         failed: the history generation and sequence number of the failed event; None if the failure was transient.
@@ -180,8 +180,8 @@ class Projections:
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
-        # For a handler that wants only the events of some actions: the history generation and sequence number up to
-        # which this node has found no wanted event. This avoids reading those events again.
+        # A handler may want only the events of some actions. This records how far its unwanted events reach, as
+        # (history generation, sequence number), so that they are not read again.
         self._passed: dict[Task, tuple[int, int]] = {}
         self._problems: dict[Task, _Problem] = {}
         self.sources = ProjectionSources(kernel, schedules, owns, arm)
@@ -216,9 +216,10 @@ class Projections:
         self._problems = {task: each for task, each in self._problems.items() if task.following.actor != actor}
 
     def _check(self, task: Task) -> None:
-        """Delivers a followed actor's next events to one handler, unless some are in flight or a retry is not due.
+        """Delivers a followed actor's next events to one handler of a projection.
 
-        If the projection has reached its in-flight limit, the delivery is queued.
+        Does nothing if earlier events are still in flight. The delivery is postponed if a failed event's retry is not
+        due yet, or if the projection has reached its in-flight limit.
         """
         actor = task.following.actor
         lane = self._lanes.get(actor) or _Lane()

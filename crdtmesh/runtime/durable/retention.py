@@ -24,15 +24,15 @@ from crdtmesh.runtime.state.history.reading import EventsLost, entries_of, has_e
 from crdtmesh.runtime.turns.history_writes import history_time_ms, may_truncate
 
 SWEEP_MARK: Final = f"{SEPARATOR}ageing"
-"""The suffix of the scheduler key for the next check of an actor or template for expired history events."""
+"""Marks a key in the scheduler's heap as the next check for expired history events of an actor or template."""
 
 # How many states a sweep for expired history events checks at once (about 5 ms), and the pause between such batches. A
 # sweep of a million states takes about three and a half hours.
 _AT_ONCE: Final = 16
 _PAUSE_NS: Final = 200_000_000
 
-# The most no-op updates that one sweep makes to a state. The first truncates the history, and each further update
-# deletes a limited number of the entries that held the truncated events.
+# Expired history events are deleted by no-op updates of the actor's state. This is the most updates of one state in one
+# sweep. The first truncates the history, and each further update deletes some of the entries that held the events.
 _WRITES_MAX: Final = 8
 
 _MS_NS: Final = 1_000_000
@@ -88,7 +88,10 @@ class RetentionSweep:
             self._schedule_next(key)
 
     def _companions_of(self, key: EntryKey) -> Sequence[EntryKey]:
-        """Returns the history entries to remove with an expired state, and records the events that projections miss."""
+        """Returns the entries with an actor's history, which must be removed when its state expires.
+
+        Also reports the loss of the events, so that projections that have not applied them list them as missed.
+        """
         if key.type_name != OPAQUE_TYPE:
             return ()
         kernel = self._kernel
@@ -106,7 +109,10 @@ class RetentionSweep:
         yield from self._kernel.replica.keys(system, f"{name}{INSTANCE_SEPARATOR}", OPAQUE_TYPE)
 
     def _truncate(self, state: EntryKey, history_ms: int, writes: int) -> None:
-        """Deletes a state's expired history events by up to `writes` no-op updates; any write applies retention."""
+        """Deletes a state's expired history events.
+
+        Any write of the state does that as a side effect, so this method makes up to `writes` no-op updates.
+        """
         kernel = self._kernel
         if not (writes and may_truncate(kernel)):
             return

@@ -51,8 +51,8 @@ class Defaults(NamedTuple):
 
     Attributes:
         policy: the number of attempts and the backoff.
-        interruptions: errors with an unknown outcome that are retried. They get at least this policy's attempts even
-            if an action declares fewer, because delivery is at least once.
+        interruptions: the errors that are retried if the outcome is unknown. Delivery is at least once, so they get at
+            least `policy.attempts` attempts, even if the action declares fewer.
         retries_errors: all other failures are retried too, even if the handler deliberately rejected the task.
         no_host_ms: the pause before a retry if the target had no host.
     """

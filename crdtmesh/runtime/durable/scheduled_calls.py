@@ -28,8 +28,8 @@ __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "s
 
 _TYPE: Final = "LWWRegister"
 
-# Older nodes do not mark calls that have no delay. Such a call is recognized by a due time at most this long after the
-# time of its write. A tolerance is needed because the two times are separate clock readings.
+# Older nodes do not mark a call as having no delay. It is assumed to have none if it is due at most this long after it
+# was written. The tolerance is needed because the two times are separate clock readings.
 _AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
@@ -57,7 +57,8 @@ class ScheduledCalls:
 
     Args:
         run: identifies this lifetime of the node's process, which makes the keys of new calls unique.
-        messages: lets `find` return durable messages too, and direct a retried message to its renamed action.
+        messages: lets `find` return durable messages too. If a retried message names an action that was renamed, `find`
+            then also substitutes the new name.
     """
 
     def __init__(self, replica: Replica, run: str, messages: DurableMessages | None = None) -> None:
@@ -95,9 +96,9 @@ class ScheduledCalls:
         """Returns a call's due time, or 0 if the call has no delay.
 
         Args:
-            has_old_nodes: the call may come from an older node, which sets no `NO_DELAY_MARK`. If that node's clock was
-                far ahead, the due time is far in the future. The call is then recognized as having no delay by a due
-                time that is close to the timestamp of its write.
+            has_old_nodes: the call may come from an older node, which does not mark calls without a delay. If that
+                node's clock was far ahead, such a call would seem due far in the future. It is recognized by a due time
+                that is close to the timestamp of its write.
         """
         at_ms = due_time_of(key)
         if has_old_nodes and at_ms > now_ms + DRIFT_MS_MAX:

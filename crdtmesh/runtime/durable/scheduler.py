@@ -147,11 +147,11 @@ class Scheduler:
         # By actor and action, the number of a timer's latest call. The timer does not fire while that call is in
         # flight.
         self._timer_calls: dict[ActorAddress, dict[str, int]] = {}
-        # The locally hosted actors that declare cron schedules and are not templates or pools. Their schedules start
-        # without an activation. The dict is an ordered set.
+        # An ordered set of the actors that are hosted here and declare cron schedules, excluding templates and pools.
+        # Their schedules start without an activation.
         self._with_crons: dict[ActorAddress, None] = {}
-        # Stored cancellation requests from other nodes that this node has postponed once, so that the node that wrote
-        # them can execute them first.
+        # Stored requests to cancel calls that this node has already postponed. The pause gives the node that wrote a
+        # request time to execute it first.
         self._deferred: set[EntryKey] = set()
         self.list = CallList(
             kernel,
@@ -184,7 +184,7 @@ class Scheduler:
             if definition.crons and not definition.has_instances:
                 self._with_crons[definition.address] = None
             if definition.timers and definition.is_eager and not (definition.is_stateful or definition.has_instances):
-                # Timers normally start at activation. An eager actor should start as soon as a host declares it, but a
+                # Timers normally start at activation, and an eager actor is activated as soon as a host declares it. A
                 # stateless actor is not activated then, so its timers are registered here instead.
                 self._timed.remember(definition.address, wall_ms=self._kernel.wall_ms)
         self.owners_changed()
@@ -221,7 +221,11 @@ class Scheduler:
             self._arm()
 
     def changed(self, key: EntryKey) -> None:
-        """Handles a changed internal (`_mesh`) entry: a client's call, a task queue's owner, a timer or an instance."""
+        """Handles a changed entry of the internal system `_mesh`.
+
+        The entry may hold a client's call, name a task queue's owner, or register an actor's timers or a spawned
+        instance.
+        """
         if is_client_call(key):
             self._call_changed(key)
             return
@@ -256,7 +260,7 @@ class Scheduler:
         return False
 
     def answered(self, ticket: Hashable, *, is_confirmed: bool) -> None:
-        """Handles whether a majority has confirmed the removal of completed tasks. Ignores all other tickets."""
+        """Handles the outcome of waiting for a majority to store completed tasks' removal. Ignores other tickets."""
         self._completions.answered(ticket, is_confirmed=is_confirmed)
 
     def _call_changed(self, key: EntryKey) -> None:
@@ -418,7 +422,10 @@ class Scheduler:
         return not (self._router.is_draining or self._kernel.replica.is_read_only) and self._router.owns(actor)
 
     def _take_over(self) -> None:
-        """Starts the timers and updates the declared cron schedules of a batch of actors that this node now owns."""
+        """Checks a batch of actors whose owner may have changed.
+
+        If this node owns an actor, starts its timers, and makes its stored cron schedules match its code.
+        """
         for actor in self._timed.take_candidates():
             definition = self._hosts.definition(actor)
             if definition is None or not self._router.owns(actor):
@@ -430,7 +437,7 @@ class Scheduler:
                 self.crons.declare(definition)
 
     def _redeclare(self, actor: ActorAddress) -> bool:
-        """Queues an actor, so that its stored cron schedules are compared with its code. False if it is stopped."""
+        """Queues a check that an actor's stored cron schedules match its code. Returns False if it is stopped."""
         if actor not in self._timed:
             return False
         self._timed.recheck(actor)

@@ -17,7 +17,7 @@ PREFIX: Final = "schedule\x1f"
 """The key prefix of the durable calls that belong to no actor's state, and are stored in the system `_mesh`."""
 
 TIME_MS_MAX: Final = (1 << 63) - 1
-"""The latest due time in a task's key, which holds it as 16 hexadecimal digits: the largest signed 64-bit integer."""
+"""The latest due time of a task: the largest signed 64-bit integer. A key holds the time as 16 hexadecimal digits."""
 
 
 class ScheduledCall(NamedTuple):

@@ -78,7 +78,7 @@ class TimerRegistry:
         return None
 
     def spawned(self, actor: ActorAddress) -> None:
-        """Queues an actor for `take_candidates`, so that this node starts its timers and schedules if it owns it."""
+        """Queues an actor for a check of whether this node must start its timers, even if it is not registered yet."""
         self._spawned[actor] = None
         self._candidates.append(actor)
 

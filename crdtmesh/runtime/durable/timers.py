@@ -52,8 +52,8 @@ class Timers:
     def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
         self._kernel = kernel
         self._owns = owns
-        # Each actor's running timers as (action, period), and an epoch that is new each time they are started. Items of
-        # the heap `_due` from another epoch are outdated, and `_outdated` counts them.
+        # `_armed` has each actor's running timers as (action, period), and an epoch that changes whenever they are
+        # restarted. An item of the heap `_due` with an older epoch is ignored. `_outdated` counts such items.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
         self._due: list[tuple[int, int, ActorAddress, int]] = []
         self._epoch = self._outdated = 0
@@ -106,7 +106,8 @@ class Timers:
     def due(self, *, now_ns: int) -> list[DueTimer]:
         """Returns the timers that are due, each once however late it is, and schedules their next occurrences.
 
-        Also stores the present time for the timers that store their occurrences. Complexity: O(log timers) for each.
+        For timers with long enough periods, also stores the time of this run, so that a missed run is detected after a
+        restart. Complexity: O(log timers) for each due timer.
         """
         found = []
         while self._due and self._due[0][0] <= now_ns:

@@ -36,19 +36,19 @@ It is long enough for a competing node to finish its own round.
 CANCEL_NS: Final = 15_000_000_000
 """How long a node keeps trying to cancel a job.
 
-This is longer than the grace period, during which a node that has lost its majority waits. If one of exactly two voters
-is unreachable, the other can therefore wait out that period and then cancel the job alone.
+A node that has lost its majority waits for a grace period before it acts alone. This timeout is longer, so that a
+cancellation still succeeds in a mesh of two voters when the other voter is unreachable.
 """
 
 ROUNDS_MAX: Final = 128
-"""A node requests no further ballots for jobs while this many of its consensus rounds are in flight.
+"""The number of consensus rounds for jobs that may be in flight before this node stops requesting ballots.
 
 Concurrent rounds share the voters' disk commits. The limit is far below a voter's own limit on open requests.
 """
 
 
 class _Round(NamedTuple):
-    """A request to the voters about a job: to confirm the write `written` or, if that is None, to promise a ballot."""
+    """A request that asks the voters to confirm the job version `written`, or to promise a ballot if it is None."""
 
     job: str
     written: Job | None = None
@@ -64,7 +64,7 @@ class JobAgreement:
     """Runs this node's consensus rounds, which decide the owner and the outcome of each job.
 
     Args:
-        review_after: has a job examined again after a delay in nanoseconds.
+        review_after: schedules another check of a job, after a delay in nanoseconds.
     """
 
     def __init__(
@@ -138,7 +138,11 @@ class JobAgreement:
             self.request_ballot(job.id)
 
     def _decides_alone(self, job: Job) -> bool:
-        """Whether a job's outcome needs no round: no other node can give it another, or older nodes' rules apply."""
+        """Whether this node may make a job's outcome final without asking the voters.
+
+        It may if no other node can give the job a different outcome. It also may while the job follows the rules of
+        older nodes, which use no ballots.
+        """
         if self._store.is_legacy(job):
             return True
         if job.node != self._here:
@@ -224,7 +228,7 @@ class JobAgreement:
         self._review_after(done.job, RETRY_NS)
 
     def _confirmed(self, record: Record, written: Job) -> bool:
-        """After a majority has confirmed a write of a job, makes its outcome final or lets its owner start it.
+        """Handles a majority's confirmation of `written`: makes the job's outcome final, or lets its owner start it.
 
         Returns False if the job has changed meanwhile, so that the write no longer matters.
         """

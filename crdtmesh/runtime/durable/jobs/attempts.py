@@ -102,8 +102,9 @@ class Attempts:
         self._by_call: dict[int, Attempt] = {}
         self._unwritten: dict[str, Attempt] = {}
         self._suspects: dict[str, HostId] = {}
-        # Ended attempts, until `take_freed` sees that their turns are done. The handler of a cancelled or timed-out
-        # attempt may still be running, and counts toward its host's concurrency limit.
+        # Attempts that have ended, but whose handler may still be running after a cancellation or timeout. Such a
+        # handler counts toward its host's concurrency limit. `take_freed` removes an attempt once its handler has
+        # returned.
         self._stopping: list[Attempt] = []
 
     def __len__(self) -> int:
@@ -212,8 +213,8 @@ class Attempts:
     def interrupt(self, host: HostId | None) -> list[str]:
         """Cancels the running jobs of one host, or of all hosts, so that they can start again. Returns their ids.
 
-        The interruption counts neither as a failure nor as a crash. A job for which `host` has already sent a result is
-        not cancelled: the result only waits until the calls that the handler requested are on disk.
+        The interruption counts neither as a failure nor as a crash. If `host` has already sent a job's result, that job
+        is not cancelled, because it only waits for the calls that its handler requested to reach the disk.
         """
         self.collect()
         attempts = [

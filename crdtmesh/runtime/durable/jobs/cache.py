@@ -13,7 +13,7 @@ from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCall
 
 CACHED_MAX: Final = 1_024
-"""How many decoded job records are cached, and how many of the stored calls that hold the jobs' arguments.
+"""The capacity of each of the two caches: decoded job records, and decoded calls with the jobs' arguments.
 
 A node works on fewer jobs than this between two disk commits.
 """
@@ -44,7 +44,8 @@ class Record(NamedTuple):
     def shown(self) -> Job:
         """The version of the job that clients see.
 
-        That is `job`, unless one of exactly two voters is running the job because the other, its owner, is unreachable.
+        That is normally `job`. In a mesh of two voters, one voter may be running the job in place of its unreachable
+        owner. Clients then see that attempt.
         """
         for failover in self.failovers:
             if failover.run.is_running:

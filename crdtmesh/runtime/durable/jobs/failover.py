@@ -43,7 +43,7 @@ class Failover:
         self.failed: frozenset[str] = frozenset()
 
     def is_missing(self, node: str) -> bool:
-        """Whether another node is gone, or has a failed disk and therefore cannot store an outcome."""
+        """Whether a node cannot finish its jobs, because it is gone or its disk has failed."""
         if self._lease.is_survivor and node in self._lease.voters:
             return True
         is_linked = node in self._routes.reachable and node not in self._offers.read_only
@@ -108,8 +108,8 @@ class Failover:
         able = [node for node, offer in offers.items() if node in voters and offer.job_hosts is not None]
         if has_host or able:
             return has_host and self._kernel.placement.owns(address, able)
-        # No voter has a host for the actor, but only voters may take over. One of them does so anyway, to pass the job
-        # to a non-voter that has a host, or to finalize an outcome that the owner had proposed.
+        # Only voters may take over a job, and no voter has a host for this actor. One voter takes the job anyway. It
+        # can pass the job to a non-voter that has a host, or finalize an outcome that the owner had proposed.
         is_useful = bool(offering) or job.ending is not None
         linked = sorted(node for node in voters.intersection(self._routes.reachable) if not self.is_missing(node))
         return is_useful and self._kernel.placement.owns(address, linked)

@@ -98,8 +98,8 @@ class JobIndex:
         before = self._entries.get(job.id)
         is_same_time = before is not None and before.due_ms == job.due_ms
         was_delayed = before is not None and before.stage is _Stage.DELAYED
-        # Check the due time before `is_running`. If one of two voters retries a job in place of its missing owner, the
-        # owner's version of the record may still say that the job is running.
+        # Check the due time before `is_running`, which may be outdated. In a mesh of two voters, one voter may have
+        # scheduled a retry while the unreachable owner's record still says that the job is running.
         if job.due_ms > now_ms and (was_delayed or not is_same_time):
             stage = _Stage.DELAYED
         elif job.run.is_running:
@@ -157,7 +157,7 @@ class JobIndex:
         return [job for job in self._delayed.pop_due(now_ms, most) if self.make_due(job, self._entries[job].due_ms)]
 
     def make_due(self, job: str, due_ms: int) -> bool:
-        """Marks a job as waiting if it is delayed until `due_ms`. Returns whether it was."""
+        """Ends a job's delay, unless its due time is no longer `due_ms`. Returns True if the delay was ended."""
         entry = self._entries.get(job)
         if entry is None or entry.stage is not _Stage.DELAYED or entry.due_ms != due_ms:
             return False

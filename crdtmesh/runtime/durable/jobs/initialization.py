@@ -1,8 +1,8 @@
 """Runs an actor's `init` action on a host before the host gets the actor's jobs.
 
-A job runs in a temporary activation of its own, but on the same object in the host as the actor's other calls, so it
-needs what `init` has set up there. Each host that runs jobs therefore also gets an ordinary activation
-of the actor, which starts with `init`. Actors without an `init` action need no such activation.
+A job runs in a temporary activation, which does not call `init`. In the host, however, it uses the same object as the
+actor's other calls, and needs what `init` has set up. Each host that runs jobs therefore also gets an ordinary
+activation of the actor, which starts with `init`. Actors without an `init` action need no such activation.
 """
 
 from crdtmesh.runtime.address import ActorAddress

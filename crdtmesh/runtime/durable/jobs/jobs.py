@@ -235,8 +235,8 @@ class Jobs:
     def _review(self, name: str, record: Record | None, *, is_overdue: bool = False) -> None:
         """Examines a job and takes this node's next step for it, such as queueing it, taking it over or ending it.
 
-        `is_overdue` is True if the delay from `_review_after` has passed, so a node that had proposed an outcome for
-        the job has had time to get it confirmed by a majority.
+        `is_overdue` is True if a delay set with `_review_after` has passed. If the job still has an unconfirmed outcome
+        then, this node may start a round of its own to get the outcome confirmed.
         """
         self._attempts.stop_if_outdated(name, record)
         if record is None or record.job.is_final:
@@ -440,9 +440,9 @@ class Jobs:
             self._lease_changed()
             self._review_jobs_of(self._failover.update())
             self._slots.release_holds()
-            # Recheck every action's job queue, because no event reports these two changes: the pause before a job may
-            # be transferred to another node again (`slots.HOLD_NS`) ends, or an ordinary call of a TASK actor ends and
-            # frees host capacity that it shares with jobs.
+            # Recheck every action's job queue, because two changes cause no event. The pause between transfers of a job
+            # (`slots.HOLD_NS`) may have ended. An ordinary call may also have freed host capacity, which a TASK actor's
+            # calls share with its jobs.
             self._woken.update(dict.fromkeys(self._ready.kinds))
         self._review_soon(self._index.take_due(self._kernel.agreed_ms, SLICE))
         for name, due_ms in self._retries.pop_due(now_ns, len(self._retries)):

@@ -72,7 +72,7 @@ class ReadyJobs:
                 del self._heaps[kind]
 
     def first(self, kind: Kind, lanes: Collection[Lane]) -> tuple[str, Lane] | None:
-        """Returns (id, lane) of an action's next job to start, from the queues (`lanes`) that are allowed; or None."""
+        """Returns the id and queue of an action's next job, or None. Only the queues in `lanes` are considered."""
         best: tuple[Any, str, Lane] | None = None
         for lane, heap in self._heaps.get(kind, {}).items():
             first = heap.first() if lane in lanes else None

@@ -59,9 +59,10 @@ FINAL: Final = "final:"
 LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
 
 GENERATION_NOTE: Final = "generation"
-"""The key in a failed job's `CallDetails.notes` for its next *generation*, the count of its dead-letter retries.
+"""The key in a job's `CallDetails.notes` that counts how often the job has become a dead letter.
 
-When an operator retries the dead letter, that number makes the job outrank its earlier final outcome.
+When an operator retries the dead letter, the count becomes the job's `generation`. The new run then outranks the
+earlier final outcome.
 """
 
 CANCELLED: Final = CallFailure(
@@ -74,8 +75,8 @@ _UNREADABLE: Final = CallFailure(0, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, "
 _MARK: Final = f"{SEPARATOR}job"
 _TYPE: Final = "LWWMap"
 
-# The expected types of a stored `Job`'s fields, for validation. `_MORE_TYPES` follow `_HEAD_TYPES`, except in the
-# format of older releases, which stores them under the separate map key `more`.
+# The types of a stored `Job`'s fields, for validation. The current format is one list: `_HEAD_TYPES`, then
+# `_MORE_TYPES`. Older releases store the second part under its own map key, `more`.
 _HEAD_TYPES: Final = [str, str, str, str, int, str, bool, int, float, str]
 _MORE_TYPES: Final = [int, int, int, int, int, int, int, str, str]
 
@@ -192,8 +193,8 @@ class Job(NamedTuple):
     def ballot(self) -> Ballot | None:
         """The ballot under which this version of the job was written, or None.
 
-        A submission that is not claimed yet (`SUBMITTED`) has no ballot, and neither has a version that one of exactly
-        two voters wrote alone. Versions in the format of older releases count as ballot zero.
+        There is no ballot in two cases: the job is submitted but not claimed yet, or one of exactly two voters wrote
+        the version while the other was unreachable. Versions in the format of older releases count as ballot zero.
         """
         if self.label in (LEGACY, BALLOT):
             return NO_BALLOT
@@ -246,9 +247,10 @@ def rank(job: Job) -> tuple[int, int, bool, bool, bool, str]:
 
 
 def split(versions: Iterable[Job]) -> tuple[Job | None, list[Job]]:
-    """Returns the winning version of a job, and the unfinished attempts that one of two voters has made alone.
+    """Returns the highest-ranking version of a job, and separately its unfinished failover attempts.
 
-    Those attempts take no part in the ranking, because they do not change the job's owner.
+    In a mesh of two voters, one voter makes such attempts while the other is unreachable. They are not ranked, because
+    they do not change the job's owner.
     """
     best: Job | None = None
     failovers: list[Job] = []

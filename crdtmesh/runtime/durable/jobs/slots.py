@@ -24,10 +24,10 @@ from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 
 HOLD_NS: Final = 1_000_000_000
-"""How long a node that has received a job stops passing on that action's previously transferred or started jobs.
+"""How long a node pauses job transfers for an action, after it has received such a job from another node.
 
-Each node's view of the others' load lags, so without this pause two nodes could transfer a job back and forth as fast
-as their link allows.
+The pause applies only to jobs that have been transferred or started before. Each node's view of the others' load lags,
+so without the pause two nodes could pass a job back and forth as fast as their link allows.
 """
 
 
@@ -120,7 +120,7 @@ class Slots:
         return [host for host in hosts if not host.is_finishing and _host_can_run(host, job)]
 
     def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
-        """Returns the utilisation (jobs / capacity) and name of the least loaded other node, or "" as the name if none.
+        """Returns (jobs / capacity, name) of the least loaded other node that can run a job, or else (0.0, "").
 
         An older node does not announce its capacity, so `limit` is assumed. It gets only jobs that are stored in the
         old format, because it cannot read the others.
@@ -139,7 +139,7 @@ class Slots:
 
 
 def _can_run(actions: Collection[str], state: StateKind, job: Job) -> bool:
-    """Whether an actor can run a job. A release since the submission may have removed the action or added a state."""
+    """Whether an actor is stateless and has a job's action. Either may have changed since the job was submitted."""
     return state is StateKind.NONE and job.action in actions
 
 

@@ -99,7 +99,8 @@ class JobStore:
     def _combine(self, entry: Observed, versions: list[Job], keys: tuple[str, ...]) -> CachedRecord | None:
         """Builds and caches a job's `Record` from the versions that different nodes have written.
 
-        Returns None if no version names the job's owner, because all are attempts that one of two voters made alone.
+        Returns None if no version names the job's owner. That is the case if the record has only attempts that a voter
+        made in place of the unreachable owner.
         """
         job, failovers = records.split(versions)
         if job is None:
@@ -120,9 +121,9 @@ class JobStore:
     def _resolve_legacy(self, job: Job, value: Any) -> Job:
         """Decides whether a job that is stored in the format of older releases has ended.
 
-        In that format, removing the entry with the job's call is what ends a job, and restoring it retries a dead
-        letter. The exception is a call that a newer node stored when the finished job's id was submitted again; that
-        job stays ended.
+        In that format, a job has ended if the entry with its call is gone. A call that reappears means that the job's
+        dead letter was retried. The exception is a finished job whose id was submitted again at a newer node: it has a
+        call, but stays ended.
         """
         if self._replica.peek(job.call_key) is None:
             # An older node has dropped the job without writing an outcome. Setting `is_running` makes the job's owner
@@ -137,7 +138,7 @@ class JobStore:
         return _reset(job)._replace(run=job.run)
 
     def _reopened(self, job: Job) -> Job:
-        """Returns a finished job reset for a new run if its dead letter was retried; otherwise the job itself."""
+        """If a finished job's dead letter was retried, returns the job reset for a new run. Otherwise returns `job`."""
         call = self.call_of(job)
         generation = 0 if call is None else records.number_in(call.about.notes, GENERATION_NOTE)
         if generation <= job.generation:
@@ -266,8 +267,8 @@ class JobStore:
         elif job.node == self._here and job.run.is_running:
             self.finish(record, job)
         elif job.node == self._here and record.has_call:
-            # Remove the stored call only if it was first due (`asked_ms`) when this job was. Otherwise it belongs to a
-            # new job that reuses the id, after this job's result expired on another node.
+            # The stored call may belong to a new job that reuses the id, because this job's result has expired on
+            # another node. Remove the call only if its original due time (`asked_ms`) is this job's.
             call = self.call_of(job)
             if call is not None and records.number_in(call.about.notes, ASKED_NOTE) == job.asked_ms:
                 self._apply(job.id, Update(call.key, _CLEAR))

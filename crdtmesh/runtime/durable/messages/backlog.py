@@ -29,8 +29,8 @@ class Backlog:
     """The durable messages that wait for one consumer group.
 
     Attributes:
-        blocks: for each entry that stores messages (a *block*): the lowest `Stored.place` that it can contain, its
-            number of messages and its size in bytes.
+        blocks: maps each entry that stores messages to (lowest possible position in the delivery order, number of
+            messages, size in bytes).
         count, size_bytes: the totals.
         taken: the messages that were handed to the dispatcher, by operation id.
         hosted_ns: when the group was last seen to have a host, or when its backlog began.
@@ -43,8 +43,8 @@ class Backlog:
         self.count = self.size_bytes = 0
         self.taken: dict[bytes, Stored] = {}
         self.hosted_ns = now_ns
-        # Blocks (the entries that store messages) are decoded lazily. `_unread` is a heap of the blocks that are not
-        # decoded yet, and `_next` a heap of the messages from decoded blocks. Both may hold items that have since been
+        # Messages are stored in entries called blocks, which are decoded lazily. `_unread` is a heap of the blocks that
+        # are not decoded yet. `_next` is a heap of the decoded messages. Both may hold items that have since been
         # removed.
         self._unread: list[tuple[int, EntryKey]] = []
         self._read: set[EntryKey] = set()
@@ -114,7 +114,7 @@ class Backlog:
         self.taken[stored.name] = stored
 
     def skip(self) -> None:
-        """Sets the message that `peek` returned aside until `unskip`."""
+        """Hides the message that `peek` returned, until `unskip` is called."""
         self._skipped.append(heappop(self._next))
 
     def unskip(self) -> None:

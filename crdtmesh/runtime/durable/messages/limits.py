@@ -38,8 +38,8 @@ That is an hour, plus one sweep interval, because the time at which the group la
 date.
 """
 
-# When the backlog of a subscriber that has had no host for an hour is full, a tenth of the backlog is dropped at once.
-# Each drop leaves a dead letter, so dropping messages one by one would flood the dead letters.
+# A full backlog loses its oldest messages if its subscriber has had no host for an hour. A tenth is dropped at once,
+# because each drop leaves a dead letter, and single drops would flood the list of dead letters.
 _DROPPED_PART: Final = 10
 
 # Expired messages are dropped only once the oldest has been expired for this long. Each drop leaves a dead letter, so a
@@ -77,8 +77,8 @@ class BacklogLimits:
     def refusal(self, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
         """Returns why a message is refused, or None if all these backlogs accept it.
 
-        If the subscribers of all full backlogs have had no host for an hour, their oldest messages are dropped to make
-        room.
+        A full backlog refuses the message, unless its subscriber has had no host for an hour. If no backlog refuses,
+        the oldest messages of the full backlogs are dropped to make room.
         """
         full = [
             each
@@ -115,7 +115,8 @@ class BacklogLimits:
     def _is_abandoned(self, backlog: Backlog) -> bool:
         """Whether a backlog's subscriber has had no host on any node for an hour.
 
-        Always False unless this node has had a majority for some seconds, because it may not know all hosts otherwise.
+        Returns False until this node has had a majority for some seconds, because it may not know all hosts before
+        then.
         """
         self.record_host(backlog)
         return backlog.hosted_ns + ABANDONED_NS <= self._kernel.now_ns and self._kernel.lease.may_take_over

@@ -25,13 +25,13 @@ GAP_RECHECK_NS: Final = 100_000_000
 
 MISSING_NS_MAX: Final = 15_000_000_000
 
-# The most publishing node processes, and the most (shard, process) pairs, for which this node remembers that no earlier
-# message is missing, at about 200 bytes each. Forgetting them is safe: the next message may only have to wait again.
+# Limits the memory of which publishers have no missing messages. It applies both to publishing processes and to (shard,
+# process) pairs, at about 200 bytes each. Forgetting is safe, because the next message at worst waits again.
 _SOURCES_MAX: Final = 16_384
 
 
 class MessageOrder:
-    """Tracks, for each publishing node, up to which message all have arrived, so that they are delivered in order.
+    """Holds back a message while an earlier message from the same node may be missing, to keep deliveries in order.
 
     Args:
         linked: returns the peers that this node has links to.
@@ -46,9 +46,9 @@ class MessageOrder:
         # events have arrived or timed out. `_late` has the arrival time and dot of the messages after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
-        # When the first message of each publishing process (by replica id) arrived. A process is added to `_cleared`
-        # once its messages no longer wait for those that its node published before restarting: these have arrived, or
-        # `MISSING_NS_MAX` has passed.
+        # A restarted node's messages must wait for the messages that it published before the restart. `_arrived_ns` has
+        # the arrival time of each publishing process's first message, by replica id. `_cleared` has the processes whose
+        # wait is over, because the earlier messages have arrived or `MISSING_NS_MAX` has passed.
         self._arrived_ns: dict[bytes, int] = {}
         self._cleared: set[bytes] = set()
         # Before delivering a publishing process's first message, this node fetches its peers' writes. `_round` is the
@@ -79,7 +79,7 @@ class MessageOrder:
             self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
         linked = self._linked()
         # A read-only peer does not answer catch-up requests, so it is left out. A voter that does not count toward
-        # quorum yet does not answer either, so the wait below has a time limit unless this node has a majority.
+        # quorum yet does not answer either. If this node has no majority, the wait below therefore has a time limit.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
         if not kernel.lease.has_caught_up_with(self._round, working):
             return kernel.lease.is_current or kernel.now_ns < arrived_ns + MISSING_NS_MAX

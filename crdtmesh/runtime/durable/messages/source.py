@@ -49,8 +49,9 @@ TAKEN_MAX: Final = 1_024
 If this many keep failing, the group's later messages wait.
 """
 
-# To detect a message that was stored twice (`_remove_if_copy`): how many leading bytes of its operation id identify the
-# turn that published it, and how many such turns are remembered.
+# An older node may store a message twice, under both names of a renamed action (`_remove_if_copy`). The copies share
+# the first `_TURN_BYTES` of their operation ids, which identify the publishing turn. At most `_COPIES_MAX` such turns
+# are remembered.
 _TURN_BYTES: Final = 12
 _COPIES_MAX: Final = 4_096
 
@@ -73,9 +74,9 @@ class DurableMessages:
         self.linked: Collection[str] = ()
         self.limits = BacklogLimits(kernel, self.has_host)
         self._order = MessageOrder(kernel, instances.remote_offers, lambda: self.linked)
-        # Messages stay stored under the action name with which they were published, even if the action is renamed.
-        # `_backlogs` is keyed by the consumer group (actor and action) as stored. `_current` maps it to the group with
-        # the action's current name, and `_merged` maps that group to all its backlogs.
+        # A consumer group is an actor and an action. If the action is renamed, its messages stay stored under the old
+        # name. `_backlogs` is keyed by the stored group. `_current` maps a stored group to the group with the current
+        # name, and `_merged` maps that group to all its backlogs.
         self._backlogs: dict[Group, Backlog] = {}
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
@@ -179,9 +180,9 @@ class DurableMessages:
         self._balancers = {group: each for group, each in self._balancers.items() if each or self.has_host(group.actor)}
 
     def redirected(self, call: ScheduledCall) -> ScheduledCall:
-        """Returns a message's retried dead letter with the current name of its action, and any other call unchanged.
+        """Updates the action name in a message that an operator has retried. Returns other calls unchanged.
 
-        A retried message is stored as a call, outside the backlog, and names the action as it was called when it
+        A retried dead letter is stored as a call, outside the backlog. Its action may have been renamed since it
         failed.
         """
         if call.about.kind != CallKind.MESSAGE:
@@ -262,7 +263,7 @@ class DurableMessages:
     def _remove_if_copy(self, group: Group, stored: Stored) -> bool:
         """Removes the second copy of a message that an older node stored under both names of a renamed action.
 
-        Every node keeps the earlier copy and removes the later one, so two nodes can never remove both between them.
+        All nodes keep the earlier copy and remove the later copy, so concurrent removals cannot lose the message.
         Returns True if `stored` was the later copy.
         """
         if len(self._merged[group]) > 1:
@@ -326,7 +327,10 @@ class DurableMessages:
         ]
 
     def lags(self) -> list[Lag]:
-        """Returns how many messages wait for each consumer group, and since when. Sorts the entries that store them."""
+        """Returns how many messages wait for each consumer group, and since when.
+
+        Complexity: O(b log b), where b is the number of entries that store messages.
+        """
         return [
             Lag(
                 actor, ", ".join(self._channels.topics_of(Group(actor, action))), count, oldest_ms, self._problem(actor)
