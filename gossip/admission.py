@@ -56,8 +56,8 @@ class Admission:
     def report_conflict(self, claim: Alive, endpoint: Endpoint, known: Member) -> None:
         """Reports a name conflict, both locally and to the member that holds the name.
 
-        The second node's claim is not gossiped, so the holder would otherwise never receive it. One packet per probe
-        interval is enough, and is never more traffic than we received.
+        The second node's claim to the name is not gossiped, so the holder would otherwise never learn of it. At most
+        one packet is sent per probe interval, and it only forwards the claim, so it cannot amplify traffic.
         """
         kernel = self._kernel
         kernel.emit(NameConflict(claim.node, known.endpoint, endpoint))
@@ -74,10 +74,10 @@ class Admission:
         return not self._networks or any(ipaddress.ip_address(host) in network for network in self._networks)
 
     def _is_elsewhere(self, endpoint: Endpoint, source: Endpoint) -> bool:
-        """Whether another machine announced a loopback address, which would lead to this node or nowhere.
+        """Whether a loopback address must be refused because its announcement came from another machine.
 
-        If this node is itself on loopback, such an address is accepted unless it is our own, because it may belong to
-        another node on this machine.
+        Such an address would lead to this node or nowhere. If this node is itself on loopback, the address may belong
+        to another node on this machine, so it is refused only if it equals this node's address.
         """
         local = self._kernel.local.endpoint
         is_near = is_loopback(source.host) or source.host == local.host

@@ -273,13 +273,15 @@ class Agent:
         driver.flush()
 
     def announce_anew(self) -> None:
-        """Announces this node to all members again. Use it if a member mistakes this node for an earlier run."""
+        """Announces this node again. Use it if a member still has this node's entry from before a restart."""
         swim, driver = self._active()
         swim.announce_anew(now_ns=driver.now_ns())
         driver.flush()
 
     def broadcast(self, payload: bytes, *, key: str | None = None) -> None:
         """Broadcasts a message, best effort. Each member that receives it emits a `UserMessage` event.
+
+        A message with a `key` replaces a queued message with the same key.
 
         Raises:
             BroadcastTooLarge: the message does not fit in a packet. Nothing was queued.

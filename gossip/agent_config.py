@@ -30,13 +30,14 @@ class AgentConfig:
     advertise: Endpoint | None = None
     """The address that other nodes use, if it differs from `bind`. Required when binding to all addresses."""
     cluster: str = "default"
-    """The cluster name that discovery announces and searches for. Only `swim.label` and keys isolate the traffic."""
+    """The cluster name for discovery. It does not isolate clusters from each other; `swim.label` and keys do."""
     tags: Mapping[str, str] = field(default_factory=dict)
     """Metadata in Serf's tag format, at most 512 bytes in total."""
     join: tuple[Endpoint, ...] = ()
     """Endpoints or DNS names of other nodes.
 
-    They are contacted regularly while this node is alone, and with back-off while they are not members.
+    While this node is alone, they are resolved and contacted regularly. After that, the resolved addresses that are not
+    members are retried with back-off.
     """
     discoveries: tuple[Discovery, ...] = ()
     """Ways to find nodes in addition to the join list."""

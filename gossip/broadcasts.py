@@ -87,7 +87,8 @@ class BroadcastQueue:
             transmits, negative_size, negative_ticket = order[index]
             size = overhead_bytes - negative_size
             if size > room_bytes:
-                # Skip to the first message with the same transmit count that fits, or else to the next count.
+                # The order is by transmit count, then by falling size. Skip the messages with this count that are too
+                # large.
                 index = bisect_left(order, (transmits, overhead_bytes - room_bytes, -self._next), index + 1)
                 continue
             room_bytes -= size

@@ -80,7 +80,7 @@ class SwimConfig:
     """Each update is sent this many times per decimal digit of the number of members."""
 
     suspicion_multiplier: int = 4
-    """Minimum suspicion timeout in probe intervals, scaled by log10 of the cluster size. Applies once confirmed."""
+    """The suspicion timeout in probe intervals, once other members confirm it. Scaled by log10 of the cluster size."""
     suspicion_max_multiplier: int = 6
     """Factor by which the suspicion timeout is longer if no other member confirms the suspicion."""
     local_health_max: int = 8
@@ -99,16 +99,17 @@ class SwimConfig:
     dead_reclaim_s: float | None = 0.0
     """How long a member must be dead before another address may take its name. None means never.
 
-    memberlist's default is never, which locks out a node that restarts on another port until it is forgotten. Our
-    default is immediately. That is safe because the incarnation must still be newer, so a stale announcement can't
-    restore the old address.
+    memberlist's default is never. A node that restarts on another port is then locked out until its old entry is
+    dropped. Our default is immediately. That is safe because the incarnation must still be newer, so a stale
+    announcement can't restore the old address.
     """
 
     packet_size_bytes_max: int = 1_400
     """Maximum size of a datagram. Should be below the path MTU minus the IP and UDP headers.
 
     A membership update takes up to 843 bytes. If it does not fit, it spreads by push/pull, which costs more. A probe
-    can't be split, and takes up to 927 bytes if the label and both node names have 255, so it may exceed a lower limit.
+    can't be split, so it may exceed this limit. It takes up to 927 bytes, if the label and both node names have 255
+    bytes each.
     """
     stream_size_bytes_max: int = 4 * 1024 * 1024
     """Maximum size of one stream. A member's entry takes up to 850 bytes, and 10,000 typical members need 2.5 MB."""

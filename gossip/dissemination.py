@@ -62,10 +62,11 @@ class Disseminator:
         self._finished(kernel.updates.take_finished())
 
     def _spread_oversized(self) -> None:
-        """Starts a push/pull for the updates that are too large for a packet, and counts it as a transmission of each.
+        """Spreads the updates that are too large for a packet, by a push/pull exchange with one random member.
 
-        A push/pull carries the whole member table, so these updates get a fixed number of transmissions, whatever the
-        cluster's size. The periodic push/pull reaches the few members that they miss.
+        The exchange counts as one transmission of each such update. It carries the whole member table, so the number of
+        transmissions is fixed and does not grow with the cluster. The periodic push/pull reaches the few members that
+        are missed.
         """
         kernel = self._kernel
         picked = kernel.updates.pick_larger(kernel.message_room_bytes, limit=kernel.config.retransmit_multiplier)

@@ -23,12 +23,12 @@ from gossip.timers import Timers
 from gossip.versions import PROTOCOL_CRC, protocol_max
 
 _PART_OVERHEAD_BYTES = 2
-_PICKS_MAX = COMPOUND_PARTS_MAX - 1  # leaves one part for the message that the picks are piggybacked on
+_PICKS_MAX = COMPOUND_PARTS_MAX - 1  # updates per packet; one part is left for the message that carries them
 _SEQUENCE_MASK = 2**32 - 1
 
 
 class TimerKind(enum.Enum):
-    """The purpose of a timer; the token paired with it identifies its member or round."""
+    """The purpose of a timer. A `TimerKey` pairs it with a member name, ping number or stream id, or with None."""
 
     PROBE = enum.auto()
     PROBE_TIMEOUT = enum.auto()
@@ -143,8 +143,9 @@ class Kernel:
     def pick_updates(self, room_bytes: int) -> list[bytes]:
         """Selects the membership updates and user messages for one packet, and counts a transmission for each.
 
-        If both kinds are queued, user messages earn a quarter of each packet's space as credit. A larger user message
-        accumulates credit until it fits, so a burst of membership updates delays it but cannot starve it.
+        If both kinds are queued, user messages are entitled to a quarter of each packet. Unused space is saved up as
+        credit, until a larger user message fits. A burst of membership updates can therefore delay a user message, but
+        cannot starve it.
         """
         if not self.updates and not self.user_messages:
             return []

@@ -36,14 +36,15 @@ class Refuter:
     def on_moved(self) -> None:
         """Announces this node after an address change.
 
-        The old address holds the name until it is declared dead, so a table exchange is scheduled too.
+        Other members refuse the new address until they have declared the old address dead. A push/pull exchange is
+        therefore scheduled too, which repeats the announcement later.
         """
         self._kernel.is_established = False
         self.announce()
         self._exchange_soon()
 
     def on_alive(self, claim: Alive) -> None:
-        """Handles an alive message with our name: our own echo, an earlier run, or another node with the same name."""
+        """Handles an alive message with our name. It is our own echo, predates a restart, or is another node's."""
         local = self._kernel.local
         endpoint = Endpoint(host_of(claim.address), claim.port)
         if self.is_leaving:
@@ -89,7 +90,10 @@ class Refuter:
         return has_one
 
     def on_table(self, states: Iterable[NodeState]) -> None:
-        """Detects an earlier run of this node at another address, which blocks our name while it is suspect."""
+        """Checks a peer's member table for our name at another address, in the state suspect.
+
+        That is usually this node's entry from before a restart. It blocks the name until it is declared dead.
+        """
         for state in states:
             if state.node == self._kernel.name and state.state is MemberState.SUSPECT:
                 endpoint = Endpoint(host_of(state.address), state.port)
@@ -97,11 +101,11 @@ class Refuter:
                     self._on_name_conflict(endpoint)
 
     def _on_name_conflict(self, other: Endpoint) -> None:
-        """Handles our name at another address, which is either an earlier run of this node or a different node.
+        """Reports that another address uses our name. It is another node, or this node before a restart.
 
-        The node that the members probe holds the name, and they report the other node to it. If we are the second node,
-        the holder may be a former run that will soon be declared dead. A member must then learn of us, so we keep
-        exchanging tables.
+        If members already probe this node, it holds the name and nothing more is needed. Otherwise the other address
+        holds the name, but may soon be declared dead. This node then keeps exchanging member tables, so that a member
+        learns of it once the name is free.
         """
         kernel = self._kernel
         home = kernel.local.endpoint

@@ -108,8 +108,8 @@ class Rules:
         known = self._members.get(claim.node)
         endpoint = Endpoint(host_of(claim.address), claim.port)
         if known is not None and claim.incarnation < known.incarnation:
-            # Report a conflict only for a first-hand claim. A gossiped one may just carry the member's previous
-            # address.
+            # Report a name conflict only if the claim came from the announced host. A claim that others pass on may
+            # just carry the member's previous address.
             if endpoint != known.endpoint and known.is_present and is_first_hand(claim, source):
                 self._admission.report_conflict(claim, endpoint, known)
             return
@@ -228,8 +228,8 @@ class Rules:
     def _is_known(self, state: NodeState) -> bool:
         """Whether a peer's entry equals ours and can be skipped. Suspect entries are never skipped.
 
-        A suspect entry counts as a confirmation. The check uses identity, because the stream reader returns our own
-        object for bytes that match our entry.
+        A suspect entry must be applied because it confirms the suspicion. Entries are compared with `is`, because the
+        stream reader returns our own object if the received bytes match our entry.
         """
         member = self._members.get(state.node)
         return member is not None and member.entry is state and state.state is not MemberState.SUSPECT

@@ -252,8 +252,8 @@ class Swim:
     def announce_anew(self, *, now_ns: int) -> None:
         """Announces this node with a higher incarnation. This counts as a refutation; see `Refuter.refute`.
 
-        Use it if a peer still has the entry of an earlier run with the same incarnation. A push/pull with that peer
-        would correct the entry too, but may be minutes away.
+        Use it if a peer still has this node's entry from before a restart, with the same incarnation. A push/pull with
+        that peer would correct the entry too, but may be minutes away.
         """
         self._kernel.now_ns = now_ns
         self._refuter.refute(self._kernel.local.incarnation)
@@ -274,7 +274,10 @@ class Swim:
         self._kernel.user_state = state
 
     def set_ack_payload(self, payload: Callable[[], bytes]) -> None:
-        """Sets the payload of the acks of UDP pings. A node that probed directly receives it in `ProbeFinished`."""
+        """Sets the data that this node adds to its acks of UDP pings.
+
+        A node that pinged it directly receives the data in `ProbeFinished`.
+        """
         self._kernel.ack_payload = payload
 
     def give_up(self, name: str) -> None:

@@ -18,8 +18,8 @@ class Timers(Generic[K]):
     """A set of timers by key. Timers with equal due times fire in the order in which they were armed.
 
     Attributes:
-        due_ns: no timer is due before this time. It may be too early until `next_due_ns` or `pop_due` is called; these
-            set it to NEVER_NS if no timer is armed. An idle loop iteration only has to read this value.
+        due_ns: no timer is due before this time, so an idle loop iteration only has to read this value. It may be too
+            early. `next_due_ns` and `pop_due` correct it, to NEVER_NS if no timer is armed.
     """
 
     __slots__ = ("_armed", "_epoch", "_heap", "due_ns")
@@ -34,7 +34,7 @@ class Timers(Generic[K]):
         return len(self._armed)
 
     def arm(self, key: K, due_ns: int) -> None:
-        """Sets the due time of `key`, replacing an earlier one.
+        """Sets the due time of `key`, replacing any due time that it had.
 
         Complexity: O(log armed), amortised.
         """

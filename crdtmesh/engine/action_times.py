@@ -64,7 +64,10 @@ class ActionTimes:
     def record_results(
         self, answers: Iterable[tuple[Any, ...]], failures: Iterable[tuple[Any, ...]]
     ) -> Iterable[tuple[Any, ...]]:
-        """Records the end of turns and returns `answers` unchanged. Each result is recorded when it is iterated."""
+        """Records how long finished turns took, and returns an iterable with the same items as `answers`.
+
+        Failures are recorded at once. Each result is recorded when the caller iterates over it.
+        """
         if not self._open:
             return answers
         for failure in failures:

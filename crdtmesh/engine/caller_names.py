@@ -11,14 +11,14 @@ from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.messages import LOCAL_CALLER, CallerId
 from crdtmesh.runtime.turns.results import Cause
 
-# Limit on the names that are kept, at about 200 bytes each; the oldest is dropped first. A client with its own
-# connection needs one name. Other clients need one for each call. Names of connections and names of calls are limited
+# Limit on the authenticated client names that are remembered, at about 200 bytes each. The oldest is dropped first. A
+# name is recorded once for a client with its own connection, and otherwise once per call. The two kinds are limited
 # separately, so that many calls do not displace the name of an open connection.
 NAMES_MAX: Final = 10_000
 
 
 class CallerNames:
-    """The names under which clients authenticated, kept after they disconnect for entries' change histories."""
+    """Remembers the names under which clients authenticated, so that an entry's history can show who changed it."""
 
     def __init__(self) -> None:
         self._of_callers: dict[tuple[CallerId, int], str] = {}

@@ -12,7 +12,7 @@ from crdtmesh.replication.outputs import Committed, Explanation, LevelTimeout, P
 
 Ticket: TypeAlias = tuple[str, int]
 Answer: TypeAlias = ReadAt | Explanation | None
-"""The result of waiting for a ticket."""
+"""The result of a request to the replica: a quorum read, a peer's report on an entry, or None if there is no data."""
 
 
 class CommitTickets:
@@ -36,7 +36,7 @@ class CommitTickets:
 
     @contextmanager
     def asking(self) -> Iterator[Ticket]:
-        """Yields a new ticket (request id), and discards it if the block raises, because no result will follow."""
+        """Yields an id for a new request to the replica. If the block raises, no result will come, so it is dropped."""
         ticket = self.new()
         try:
             yield ticket

@@ -58,8 +58,8 @@ class Commits:
     def set_awaited(self, *, is_awaited: bool) -> bool:
         """Sets whether a finished commit must wake the loop.
 
-        Returns True if it must and a commit has already finished unreported. The caller then has to wake the engine
-        itself.
+        Returns True if a wake-up was just missed: `is_awaited` is True, and a finished commit has not been reported
+        yet. The caller must then wake the engine itself.
         """
         self._is_awaited = is_awaited
         return is_awaited and self._on_disk > self._reported

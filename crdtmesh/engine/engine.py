@@ -53,7 +53,7 @@ _LOG: Final = logging.getLogger(__name__)
 
 BATCHING_ABOVE: Final = 8
 BATCHING_DELAY_S: Final = 0.001
-"""Delay before the engine processes inputs while more than BATCHING_ABOVE unary calls are in flight, to batch them.
+"""While more than `BATCHING_ABOVE` unary calls are in flight, the engine waits this long in order to batch its inputs.
 
 A unary call takes about 0.4 ms of loop time, so a loop iteration usually holds only one. Without the delay each call
 would need its own message to the host, response and commit, which cost more than the call itself. Nine concurrent calls
@@ -153,7 +153,7 @@ class Engine:
     def agreed_ms(self) -> int:
         """Returns the median of the voters' wall clocks in Unix milliseconds, or this node's clock if that is close.
 
-        A call's delay must be added to this time, because this clock also decides when the call is due.
+        Use this time to compute the due time of a delayed call, because the same clock decides when the call runs.
         """
         return self.replica.lease.clock.median_ms(self._clock_ns(), self._wall_ms())
 
@@ -440,8 +440,8 @@ class Engine:
         """Delivers the replica's pending events. This must happen before the runtime gets another command.
 
         Suppose that a peer's message brings a register value with a higher ballot, and a client's write arrives in the
-        same loop iteration. If the runtime did not learn of the value first, it would overwrite it under its own
-        preempted ballot, and wrongly assume that the value includes its own earlier write.
+        same loop iteration. The runtime must learn of the peer's value first. Otherwise it would write under its own
+        ballot, which is now preempted, and wrongly assume that the value includes its own earlier write.
         """
         if self._is_dispatching or self._is_closed:
             return  # a callback re-entered during delivery, or the engine is closed

@@ -11,7 +11,7 @@ from crdtmesh.runtime.messages import ChannelMessage, ReplyColumns, TurnColumns
 
 
 class CommitLost(Exception):
-    """The disk failed before an update that a read could have seen was committed. It may or may not survive."""
+    """The disk failed while an update was not committed yet. Reads may have seen the update, but it may be lost."""
 
 
 class LevelUnreached(Exception):
@@ -68,8 +68,8 @@ class Hooks:
         offers_changed: the set of actors that this node offers has changed.
         read_only: a commit failed, so no further update will be acknowledged.
         identity_needed: the replica needs a new replica id.
-        rights_wanted: an update of a bounded counter was refused because this node holds too small a share of its bound
-            (rights).
+        rights_wanted: an update of a bounded counter was refused, because this node's share of the counter's bound (its
+            rights) was too small.
         failed: the replica, runtime or watches raised an unexpected exception. The engine has stopped, and the node
             must stop too.
     """

@@ -14,8 +14,8 @@ from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, ReadAt
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.update import Update
 
-# Attempts to compute a large update in a thread. If other updates of the shard invalidate every attempt, the update is
-# computed on the loop when it is applied.
+# The most attempts to compute a large update in a worker thread. A concurrent update of the same shard invalidates an
+# attempt. If all attempts are invalidated, the update is computed on the event loop when it is applied.
 _OFFLOAD_ATTEMPTS_MAX: Final = 4
 
 

@@ -67,8 +67,8 @@ class WatchStream:
     def skip(self, version: int) -> None:
         """Keeps the watch from echoing an entry version back to the client that wrote it.
 
-        The watch must cover a single entry that the reader has already received. For a Yjs document, the reader's next
-        event still includes the suppressed change.
+        Use it only on a watch of a single entry, and only after the client has received that entry. For a Yjs document,
+        the client's next event still includes the suppressed change.
         """
         self._watch.own.add(version)
 
@@ -166,7 +166,7 @@ class WatchStreams:
             self.watches.changed(key, now_ns=now_ns, version=version, is_expired=is_expired, is_local=is_local)
 
     def work(self, now_ns: int) -> None:
-        """Builds the batches of changes that are due. Readers get a batch once the states in it are on disk."""
+        """Builds the due batches of changes for watching clients. A batch is delivered once its changes are on disk."""
         for ticket in self.watches.tick(now_ns=now_ns):
             self._barrier(ticket)
 

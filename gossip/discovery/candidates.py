@@ -53,7 +53,9 @@ class Candidates:
         return True
 
     def take_due(self, *, now_ns: int, is_member: Callable[[Endpoint], bool]) -> list[Endpoint]:
-        """Returns the candidates to contact now, and counts an attempt for each. Resets the back-off of members.
+        """Returns the discovered addresses to contact now, and counts an attempt for each.
+
+        An address that belongs to a member is skipped, and its back-off is reset.
 
         Complexity: O(candidates).
         """

@@ -1,8 +1,7 @@
 """Discovery on the local network by multicast DNS (zeroconf).
 
-The node browses first and registers in the background. A new node finds the others within a tenth of a second, but they
-see it only after its registration has been probed for a second. To avoid that wait, whichever node finds another makes
-contact.
+A new node finds the others within a tenth of a second. They see it only after about a second, because mDNS first checks
+that its name is free. To avoid that wait, the node registers in the background, and contacts each node that it finds.
 
 Packets are sent over both IPv4 and IPv6. Interfaces that are added, removed or reconnected are tracked.
 
@@ -33,7 +32,7 @@ _LOG = logging.getLogger("gossip.discovery")
 SERVICE_TYPE = "_crdtmesh._tcp.local."
 
 RESOLVING_MAX = 32
-"""Maximum number of concurrent lookups. Each times out after 3 s, so forged names cause about ten a second."""
+"""Maximum number of concurrent lookups. With the 3 s timeout, forged names cause about ten lookups a second."""
 
 NAMES_WAITING_MAX = 256
 """Maximum number of names that wait for a lookup, equal to the limit on candidates."""
@@ -200,7 +199,10 @@ class MdnsDiscovery:
             _LOG.debug("discovery.unresolved name=%.64r error=%r", name, error)
 
     def _candidates_in(self, info: "AsyncServiceInfo") -> list[Endpoint]:
-        """Returns a record's endpoints on our networks and of our IP version. Ignores other clusters and this node."""
+        """Returns the addresses in an mDNS record that are worth contacting.
+
+        They must be on a local network and have this node's IP version. Other clusters and this node are ignored.
+        """
         own = self._announcement
         if own is None or not info.port:
             return []

@@ -7,8 +7,11 @@ TIME_CLAIM_MAX = 2**62
 """The highest time accepted from a peer. The range above it is larger than this node can ever use up."""
 
 TIME_JUMP_MAX = 2**32
-"""How far a received time may be ahead of ours. A partitioned cluster needs 50 days at 1,000 events a second to drift
-that far apart, and an attacker needs a billion forged messages to exhaust the range."""
+"""How far a received Lamport time may be ahead of ours.
+
+At 1,000 events a second, the sides of a partition need 50 days to drift that far apart. An attacker needs a billion
+forged messages to exhaust the range of times.
+"""
 
 
 class LamportClock:

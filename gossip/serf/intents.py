@@ -1,8 +1,8 @@
 """Member status in the Serf layer: alive, leaving, left or failed, decided by intents (join and leave announcements).
 
 SWIM reports that a member is gone. The member counts as having *left* only if there is also a leave intent for it.
-Intents carry a time of the member clock, and the later intent wins. An intent for a member that is not known yet is
-buffered until the member appears.
+Intents carry a Lamport time, and the later intent wins. An intent for a member that is not known yet is buffered until
+the member appears.
 """
 
 import enum
@@ -38,8 +38,9 @@ class MemberStatuses:
     """The status of every member.
 
     Args:
-        clock: the member clock.
-        members_max: statuses kept. Of the members that are gone, the member that joined first is evicted.
+        clock: the Lamport clock that orders join and leave announcements (intents).
+        members_max: the most statuses to keep. At the limit, the failed or departed member that joined first is
+            dropped.
     """
 
     def __init__(self, name: NodeName, clock: LamportClock, *, members_max: int) -> None:

@@ -71,7 +71,10 @@ FOREIGN_BYTE_MIN = 0x80
 """Application messages must start with this byte or a higher one. Lower values are reserved for Serf's types."""
 
 _JOIN_KEY = "\0serf join"
-"""The broadcast key of join intents, so that a new one replaces the queued one. The NUL prevents collisions."""
+"""The queue key of this node's join announcement, so that a new announcement replaces a queued one.
+
+The NUL keeps it apart from the keys of the application's broadcasts.
+"""
 
 _GONE = (MemberChange.DIED, MemberChange.LEFT)
 
@@ -235,7 +238,7 @@ class Serf:
         self._handle_swim_events(now_ns)
 
     def set_state(self, state: Callable[[], bytes]) -> None:
-        """Sets the state that is sent with this node's table, in addition to the layer's own; Serf agents skip it."""
+        """Sets the application state that is sent with each push/pull. HashiCorp's Serf agents ignore it."""
         self._extra = state
 
     def broadcast(self, payload: bytes, *, key: str | None = None, now_ns: int) -> Ticket:
@@ -371,7 +374,11 @@ class Serf:
         return False
 
     def _spread(self, data: bytes, now_ns: int) -> None:
-        """Rebroadcasts a message unchanged. If it is too large for a packet, only push/pull can spread it."""
+        """Rebroadcasts a message unchanged.
+
+        A message that is too large for a packet is reported as `PacketRejected`. Intents and user events then still
+        spread by push/pull.
+        """
         try:
             self._swim.broadcast(data, now_ns=now_ns)
         except BroadcastTooLarge as error:
@@ -454,8 +461,8 @@ class Serf:
     def _set_clocks(self, state: State, *, is_join: bool) -> bool:
         """Advances our Lamport clocks to those of a peer. Returns False if the peer's times are implausible.
 
-        The first member that this node joined sets the clocks, however far ahead it is. After that, a peer may advance
-        them by at most `TIME_JUMP_MAX`. Events from before this node joined are ignored.
+        This node's first successful join sets the clocks, even if the peer is far ahead. Events and queries from before
+        that join are then ignored. Later, a peer may advance the clocks by at most `TIME_JUMP_MAX`.
         """
         clocks = (self._clock, self._event_clock, self._queries.clock)
         times = (state.time, state.event_time, state.query_time)

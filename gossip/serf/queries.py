@@ -154,7 +154,10 @@ class Queries:
             self._send_or_report(query, is_ack=False, payload=payload, now_ns=now_ns)
 
     def _send_or_report(self, query: Query, *, is_ack: bool, payload: bytes, now_ns: int) -> None:
-        """Sends an automatic response. If it is too large, emits `PacketRejected`: a peer's query must not raise."""
+        """Sends an ack, or the response to an internal query.
+
+        An oversized response is reported as `PacketRejected`, because a peer's query must not cause an exception.
+        """
         try:
             self._send(query, is_ack=is_ack, payload=payload, now_ns=now_ns)
         except BroadcastTooLarge as error:
@@ -174,7 +177,7 @@ class Queries:
         return None
 
     def _conflict_answer(self, name: str) -> bytes | None:
-        """Returns our entry for a name, as a vote in a name conflict. A node does not vote on its own name."""
+        """Answers Serf's query about which address holds a disputed name. Returns None if the name is this node's."""
         if name == self._swim.local.name:
             return None
         member = self._swim.member(name)

@@ -44,8 +44,8 @@ class CallIndex:
         # Interns recent values of `_calls`, which saves memory because many calls have the same target.
         self._shared: dict[Indexed, Indexed] = {}
         # Maps a job's id to the due time and fields of the call that runs the job. Such calls are left out of `_calls`
-        # and `_by_id`, which halves their memory. A call is indexed there instead if it has a caller-assigned id, or if
-        # its job already has a call here.
+        # and `_by_id`, which halves their memory. The exceptions are a call with a caller-assigned id, and a job's
+        # second call.
         self._jobs: dict[str, tuple[int, Indexed]] = {}
         self._by_id: dict[str, tuple[EntryKey, ...]] = {}
         self._totals: Counter[tuple[CallKind, ActorAddress, str]] = Counter()

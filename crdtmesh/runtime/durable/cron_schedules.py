@@ -364,8 +364,8 @@ class CronSchedules:
         """Handles a cron entry that the scheduler reports as due.
 
         The entry is a schedule, or a *bucket*: a register with the progress of many schedules. If there may be calls to
-        store, the bucket is queued for `take`. If a schedule from an actor's code could not be created or removed, that
-        is retried.
+        store, the bucket is queued for `take`. This also retries the creation or removal of a schedule that an actor's
+        code declares.
         """
         actor = actor_of(key)
         if key in self._to_check and key not in self._changing:
@@ -426,7 +426,7 @@ class CronSchedules:
     def _postpone(self, bucket: _Bucket) -> None:
         """Rechecks due cron schedules later, because another node is expected to start them.
 
-        Also removes a schedule from an actor's code if that actor has had no host for a day.
+        Also deletes a schedule that an actor's code declares, if that actor has had no host for a day.
         """
         due, bucket.due = bucket.due, {}
         for key in due:

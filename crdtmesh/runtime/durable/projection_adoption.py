@@ -63,12 +63,12 @@ class StoredOffsets:
     def adopted(self, tracks: Sequence[Track]) -> dict[tuple[bytes, int], int]:
         """Finds the offsets that an older release stored for handlers that have since been renamed.
 
-        The result is keyed by the offset's new name and by the generation of the followed actor's history. The
-        generation is the history's creation time, and is what links an old offset to its actor.
+        The result is keyed by the offset's new name and by the generation of the followed actor's history. Each old
+        offset stores a generation too, which is how it is matched to its actor.
 
-        Actors that were created in the same millisecond share a generation. Their offsets can be assigned only if the
-        projection had applied all their events. Otherwise they are UNKNOWN until the program states the method's old
-        name with `was=`.
+        Actors that were created in the same millisecond can share a generation. Their offsets can be assigned only if
+        the projection had applied all their events. Otherwise they are UNKNOWN until the program states the method's
+        old name with `was=`.
         """
         orphans = dict(self.offsets)
         found: dict[tuple[bytes, int], int] = {}

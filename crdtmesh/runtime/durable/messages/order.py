@@ -25,8 +25,8 @@ GAP_RECHECK_NS: Final = 100_000_000
 
 MISSING_NS_MAX: Final = 15_000_000_000
 
-# Limits the memory of which publishers have no missing messages. It applies both to publishing processes and to (shard,
-# process) pairs, at about 200 bytes each. Forgetting is safe, because the next message at worst waits again.
+# This node remembers which publishing processes have no missing messages, overall and per shard. This is the most
+# records of each kind, at about 200 bytes each. Forgetting them is safe, because the next message at worst waits again.
 _SOURCES_MAX: Final = 16_384
 
 
