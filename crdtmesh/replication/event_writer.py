@@ -61,8 +61,8 @@ class EventWriter:
         # True if the next flush must also write the postponed records, which normally wait for a timer or a later
         # commit.
         self._is_settling = False
-        # Number and weight (`counted_bytes`) of the log rows in the next disk write. A checkpoint that starts with that
-        # write must not delete these rows, so it needs to know how many there are.
+        # The log rows in the next disk write: their number, and their weight toward the next checkpoint. A checkpoint
+        # that starts with that write must not delete them.
         self._log_rows = self._log_bytes = 0
 
     # --- local events
@@ -101,7 +101,8 @@ class EventWriter:
     def _expect(self, system: str, event: Event) -> None:
         """Schedules the disk write of an event, according to the durability rule of its keys.
 
-        With `sync`, all later replies and messages wait for the write. Otherwise the write is postponed.
+        With `sync`, all later replies and messages wait for the write. With any other rule nothing waits, and the write
+        is postponed.
         """
         interval_ms = self._durability.of(system, (event,))
         if interval_ms == SYNC_MS:
@@ -166,8 +167,8 @@ class EventWriter:
     def announce(self, changes: Sequence[Change], size_bytes: int) -> None:
         """Emits `Changed` for each entry that a message changed.
 
-        Also adds an equal share of the message's size (`size_bytes`) to each entry's size estimate, and reports the
-        entry to `Expiry` and `FormatTracker`.
+        Also updates each entry's expiry schedule, the disk format that it needs, and its size estimate. The estimate
+        grows by an equal share of the message's size (`size_bytes`).
         """
         for entry, _ in changes:
             entry.size_bytes += size_bytes // len(changes)
@@ -195,10 +196,10 @@ class EventWriter:
     # --- flushing
 
     def flush(self) -> None:
-        """Passes the buffered records to the disk as one commit, if they are due or a reply or message waits for them.
+        """Passes the buffered records to the disk as one commit, if they must be written now.
 
-        While a checkpoint is running, every flush writes. If the batch for the tree neighbours is due, it is forwarded
-        once its events are on disk.
+        They must if their delay is over, if a reply or message waits for them, or if a checkpoint is running. Also
+        forwards the batch of events for the tree neighbours, once it is due and on disk.
         """
         kernel = self._kernel
         if not kernel.is_tainted:

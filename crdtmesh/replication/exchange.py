@@ -67,8 +67,8 @@ class Exchange:
             MaintenanceTask.LACK: repairer.request_missing,
             MaintenanceTask.TRIM: self._trim,
         }
-        # Shards that anti-entropy skips while a large message is decoded, since it may contain their missing events.
-        # The value is the time at which skipping began, or at which the shard was last compared.
+        # Shards that anti-entropy skips, because a large message that is being decoded may contain their missing
+        # events. The value is when skipping began, or when the shard was last compared.
         self._skipped: dict[tuple[str, int], int] = {}
 
     # --- maintenance tasks
@@ -80,7 +80,7 @@ class Exchange:
         self._transfer.advance()
 
     def _trim(self) -> None:
-        """Trims the shards' dot indexes (`state.stability`), unless a checkpoint or shard transfer is using them."""
+        """Drops old events from the shards' dot-to-entry indexes, unless a checkpoint or transfer uses them."""
         is_writing, transfer = self._event_writer.checkpoints.is_running, self._transfer
         trimmed = self.trimmer.tick(
             self._systems, is_held=lambda shard: is_writing or transfer.holds(shard), now_ns=self._kernel.now_ns
@@ -92,10 +92,11 @@ class Exchange:
     # --- peer messages, by kind
 
     def on_digest(self, source: str, packed: Sequence[PackedDigest]) -> None:
-        """Handles a DIGEST, which has hashes of the peer's applied sets (the events that it has applied, per shard).
+        """Handles a DIGEST, with which a peer starts an anti-entropy round.
 
-        Responds with this node's applied set for each shard whose hash differs, unless `_is_skipped` names all these
-        shards of a system. Records the other shards as equal.
+        The message has a hash of the events that the peer has applied in each shard. Shards with a matching hash are
+        recorded as equal. For the other shards, this node responds with the events that it has applied. It sends no
+        response for a system if `_is_skipped` is True for all its differing shards.
         """
         digests = unpack_digests(packed, self._systems.shards)
         for system, numbers in self._repairer.differing(digests, self._systems).items():
@@ -195,8 +196,8 @@ class Exchange:
     def _compare(self, vectors: Sequence[tuple[Shard, CausalContext]], source: str, *, is_back: bool) -> None:
         """Compares the events that a peer has applied in each shard with the local events, and sends those it lacks.
 
-        Uses a full shard transfer if these events are too old to be still indexed, and otherwise an incremental repair.
-        Ignores the shards that `_is_skipped` names.
+        The peer gets an incremental repair, or the whole shard if the events are too old to be still indexed. Shards
+        for which `_is_skipped` is True are ignored.
         """
         outgoing = self._transfer.outgoing
         vectors = [(shard, theirs) for shard, theirs in vectors if not self._is_skipped(shard)]

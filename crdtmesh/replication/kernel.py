@@ -57,9 +57,9 @@ class Kernel:
         maintenance: deadlines of the maintenance tasks that keep replicas converged.
         due: the components that have work to do before the next disk write. Only these are flushed. A
             component adds itself, or the code that changes its inputs adds it.
-        ticket_handlers: callbacks for the tickets (handles for awaiting the disk or a quorum) of components, by ticket
-            type. A callback receives the ticket, and None on success or else the reason for the failure. Tickets of all
-            other types belong to the driver.
+        ticket_handlers: callbacks by type of ticket. A ticket is a handle for awaiting the disk or a quorum. Its
+            callback receives the ticket and the reason for a failure, or None on success. Tickets without a callback
+            belong to the driver.
         barrier: holds back tickets and messages until the events that they could reveal are on disk.
         group: the records that are ready to be written as one commit, until the driver takes them.
         outbox: messages for peers.
@@ -111,7 +111,7 @@ class Kernel:
 
     @property
     def has_news(self) -> bool:
-        """Whether the driver has work: events to report, payloads to send, records to write, or a quorum flush."""
+        """Whether there are events to report, payloads to send, records to write, or quorum requests to advance."""
         is_written = self.barrier.is_open_awaited and not self.is_tainted
         return is_written or bool(self.events) or self.outbox.has_due(self.now_ns) or FlushStep.COORDINATOR in self.due
 
@@ -147,7 +147,7 @@ class Kernel:
     def observe_stamp(self, time: int, source: str) -> None:
         """Advances the hybrid clock past a peer's stamp, unless the stamp is too far ahead.
 
-        The first of a series of such stamps from one peer emits an alarm.
+        A stamp that is too far ahead emits an alarm, unless the peer's previous stamp was too far ahead as well.
         """
         if self.systems.clock.observe(time, now_ms=self.wall_ms):
             self.ahead.pop(source, None)
@@ -165,7 +165,10 @@ class Kernel:
         return frozenset(peer for peer, time in self.ahead.items() if time >> LOGICAL_BITS > bound_ms)
 
     def check_own_dots(self, shard: Shard, context: CausalContext, source: str) -> None:
-        """Requests a new replica id if a peer has dots of our replica id that this node never issued."""
+        """Requests a new replica id if a peer has dots of our replica id that this node never issued.
+
+        Such dots mean that another process uses the same id, for example in a cloned virtual machine.
+        """
         if shard.has_unissued_dots(context) and not self.is_identity_lost:
             self.is_identity_lost = True
             self.alarm(
@@ -198,10 +201,10 @@ class Kernel:
             self.wait(OwnCopy(0, read))
 
     def wait(self, ticket: Hashable | None) -> None:
-        """Reports success for a ticket (a caller's handle) once all events applied so far are on disk.
+        """Notifies a waiting caller, identified by `ticket`, once all events applied so far are on disk.
 
         That may be immediately. Events whose durability rule is not `sync` are not awaited. If the disk has failed, the
-        ticket fails instead.
+        caller is notified of the failure instead.
         """
         if ticket is None:
             return

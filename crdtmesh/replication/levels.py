@@ -51,7 +51,10 @@ REMOVAL_KEY: Final = EntryKey(MESH_SYSTEM, "removal\x1f", "LWWRegister")
 """The entry in which a majority records which node is removed from the voter lists next."""
 
 FOUNDED_KEY: Final = EntryKey(MESH_SYSTEM, "founded\x1f", "LWWRegister")
-"""The entry that records which node bootstrapped the mesh, and how long that node was the only voter."""
+"""The entry that records which node created the mesh, and how long that node was the only voter.
+
+If two single-node meshes meet, this age decides which of them joins the other.
+"""
 
 
 def quorum(voters: int, *, min_cap: int = 0, extra: int = 0, expected_nodes: int = 0) -> int:

@@ -34,13 +34,13 @@ from crdtmesh.replication.state.unknown_types import read_store, type_of, write_
 # Kind, number of shards, length of the system's name, and the name.
 HEADER_BYTES_MAX: Final = 3 + SYSTEM_BYTES_MAX
 
-# The sender of a repair or shard transfer numbers it as a session. 32 bits are enough to distinguish the sessions of
-# one peer that can be in flight.
+# Each repair or shard transfer is a session, which its sender numbers. 32 bits are enough to tell a peer's running
+# sessions apart.
 SESSION_MAX: Final = (1 << 32) - 1
 
-# To save bytes, an event with one key and one dot is encoded with one of these codes in place of its key count and dot
-# range. _NEXT_DOT means that its dot directly follows the last dot of the previous event. _LAST_DOT means that its dot
-# is the last dot of the delta's context, which must then contain only one replica id.
+# Most events have one key and one dot. To save bytes, one of these codes then replaces the key count and the dot range.
+# _NEXT_DOT: the dot directly follows the last dot of the previous event. _LAST_DOT: the dot is the last dot of the
+# delta's context, and that context has only one replica id.
 _NEXT_DOT: Final = 0
 _LAST_DOT: Final = KEYS_PER_EVENT_MAX + 1
 
@@ -60,8 +60,8 @@ class Kind(enum.IntEnum):
     STAGE = 24
     TAKEOVER = 25
     AUDIT = 26
-    # Has no body. Tells the receiver that the sender accepts compressed pushes, and holds none of the earlier pushes
-    # that they are compressed against (`push.compression`).
+    # Has no body. Says that the sender accepts pushes that are compressed against earlier pushes, but holds no such
+    # earlier push now (`push.compression`).
     PUSH_RESET = 27
     # Requests to voters and their responses; see `quorum.messages`.
     CONFIRM = 32
@@ -86,7 +86,7 @@ Body = bytes | list[Scalar]
 
 
 class Form(NamedTuple):
-    """The decoder for one kind of message. A kind without a body has no decoder.
+    """How to decode one kind of message, and how to find the shard numbers in it that must be validated.
 
     Attributes:
         read: decodes a body.
@@ -130,14 +130,13 @@ class Repair(NamedTuple):
     Attributes:
         chunk: position in the session, from 0.
         clock: the sender's hybrid clock.
-        base: dots that both sides know: the receiver announced them as applied, and they are in the sender's causal
-            context. Dots that are live in `entries` are excluded. `base` is added to every entry's context, so the
-            receiver rejects the repair unless it has applied all of these dots.
+        base: dots that the receiver has applied, that the sender knows, and that are no longer live in these entries at
+            the sender. Joining under this context removes the elements that the sender has removed. The receiver
+            rejects the repair unless it has applied all of these dots.
         entries: states to join, without the events that the receiver has applied.
         spans: first and last dot of each multi-key event among the entries.
-        applied: the dots of all events that the sender has applied, included to request a repair in the other
-            direction. It is set only in the last chunk of a session, and only if the receiver has events that the
-            sender lacks.
+        applied: the events that the sender has applied. If set, it requests a repair in the other direction. Only the
+            last chunk has it, and only if the receiver has events that the sender lacks.
         wants_ack: whether the sender waits for an ACK of this chunk before it sends more.
     """
 
@@ -338,8 +337,8 @@ def _read_event(reader: Reader, names: NameReader, following: Dot) -> Event:
         for _ in range(keys - 1):
             parts.append(_read_part(reader, names))
             covered.update(parts[-1].delta.context)
-    # An event that was merged from several updates of one key spans a range that may include dots of other keys. For
-    # such an event, only the first and last dot must be in the context.
+    # Several updates of one key may have been merged into one event. Its range may then include dots of other keys, so
+    # only its first and last dot must be in the context.
     if not (covers(covered, first, last) or (keys <= 1 and first in covered and last in covered)):
         raise CodecError("the deltas of an event do not cover all of its dots")
     return Event(first, last, tuple(parts))

@@ -40,8 +40,8 @@ class OffloadedWork:
 class DeferredMessage(OffloadedWork):
     """A message to a peer, or a reply to a caller, that is encoded in a worker thread.
 
-    Its content reflects the moment when the copies were taken. To the receiver this looks like any other delay in
-    transit.
+    It is encoded from copies of the state, so it may be out of date when it is sent. To the receiver this looks like a
+    delay in transit.
 
     Args:
         encode: produces the bytes from copies of the state.

@@ -38,9 +38,10 @@ class OffloadPolicy:
         return False
 
     def unmeasured(self, update: Update) -> list[OffloadedRow]:
-        """Returns work for a thread: encoding the large entries whose size this update must check against the limit.
+        """Returns tasks that measure an update's large entries in a worker thread, by encoding them.
 
-        Once an entry is encoded, the check on the event loop is O(1).
+        An entry is included if the update may take it past a size limit. Once it is encoded, checking the limit on the
+        event loop is O(1).
         """
         found: list[OffloadedRow] = []
         for key, operations in update.parts:

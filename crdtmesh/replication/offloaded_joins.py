@@ -18,7 +18,7 @@ from crdtmesh.replication.state.systems import System
 
 
 class _Part(NamedTuple):
-    """A delta, with a copy of its entry's CRDT state and the version of that copy (None if the entry was empty)."""
+    """A delta, and a copy of the CRDT state to join it with. `version` is None if the entry was empty."""
 
     delta: KeyDelta
     store: Any

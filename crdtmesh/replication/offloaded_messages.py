@@ -39,11 +39,12 @@ _WAITING_MAX: Final = 1_024
 # milliseconds. The push itself may be small: a few bytes can remove all elements of a large entry.
 _DOTS_MAX: Final = 1_024
 
-# Attempts to join a message in a thread. If its entry changes during every attempt, it is joined on the event loop.
+# Limit on the attempts to join a message in a thread. An attempt fails if an entry changes meanwhile. After the last
+# attempt, the message is joined on the event loop.
 _JOINS_MAX: Final = 4
 
-# Limit on the later pushes (usually at most 32 KiB each) that are held back until one large message is applied. Further
-# pushes are applied immediately, out of order.
+# Limit on the pushes that wait for one earlier large message, at usually no more than 32 KiB each. Further pushes are
+# applied immediately, out of order.
 _HELD_BACK_MAX: Final = 1_024
 
 _READ: Final[Mapping[wire.Kind, Callable[[Reader], Any]]] = {
@@ -123,7 +124,8 @@ class OffloadedMessage(OffloadedWork):
     def check_ids(self) -> None:
         """Sets `is_known` to whether the system's table of replica ids has all ids that the message uses.
 
-        If not, the message is first decoded against a scratch table, and then again; see `is_decoded`.
+        A message with new ids is decoded twice. The first pass only validates it, against a scratch table, so that an
+        invalid message adds no ids; see `is_decoded`.
         """
         self.is_known = all(each in self.system.table for each in self._ids)
 
@@ -253,9 +255,10 @@ class OffloadedMessages:
         return True
 
     def finish_step(self, message: OffloadedMessage) -> list[wire.Frame]:
-        """Handles a finished decode or join step. Returns the message's frame and the frames that waited for it.
+        """Advances a large message after a worker thread has decoded or joined it.
 
-        Returns an empty list if the message must wait for an earlier message, or if this call starts another step.
+        Returns the messages to apply now: this message, then those that waited for it. The list is empty if it must
+        wait for an earlier message, or needs the thread again.
         """
         name = message.frame.system
         try:
@@ -287,9 +290,9 @@ class OffloadedMessages:
         return message.frame.system, shard_number(message.key, self._systems.shards)
 
     def resume_waiting(self) -> None:
-        """Resumes the messages that are now first in their queues.
+        """Resumes each large message that no longer has an earlier large message to wait for.
 
-        Called after the frames of `finish_step` are applied.
+        Called after the messages that `finish_step` returned have been applied.
         """
         self.resumed = None
         self._later = 0
@@ -304,13 +307,20 @@ class OffloadedMessages:
         return NOTHING_READY if self.resumed is None or self.resumed.join is None else self.resumed.join.ready
 
     def system_of(self, frame: wire.Frame) -> System:
-        """Returns the system that a frame concerns. An offloaded message keeps the system used to decode it."""
+        """Returns the system (namespace) that a message names.
+
+        If a thread decoded the message, the result is the same object that the thread used, because the decoded dots
+        refer to its table of replica ids.
+        """
         message = self.resumed
         return self._systems.draft(frame.system) if message is None or message.frame is not frame else message.system
 
     @property
     def contexts(self) -> tuple[CausalContext, ...]:
-        """The live dots of each encoded entry in the shard transfer chunk being applied, if a thread decoded them."""
+        """The live dots of each encoded entry in the shard transfer chunk that is being applied.
+
+        Empty unless a worker thread has decoded the chunk.
+        """
         return () if self.resumed is None else self.resumed.contexts
 
     def is_reading(self, shard: Shard | None) -> bool:

@@ -36,7 +36,10 @@ OFFLOAD_OPERATIONS_MIN: Final = 64
 
 
 class _Part(NamedTuple):
-    """One entry of an update. The operations are computed on `seen`: either `copy` or a copy of a turn's snapshot."""
+    """One entry of an update, copied for the worker thread.
+
+    The operations are computed on `seen`. That is `copy`, unless an actor's turn sees an older state of the entry.
+    """
 
     entry: Entry
     copy: EntryView
@@ -67,7 +70,7 @@ class OffloadedUpdate(OffloadedWork):
         size_bytes: int,
         wall_ms: int,
     ) -> None:
-        """Captures the state that the update starts from. Complexity: O(entries), copied by native code."""
+        """Captures the state that the update starts from. Complexity: O(size of its entries), in native code."""
         self.shard, self.size_bytes = shard, size_bytes
         self.event: Event | None = None
         self.push, self.is_idle = b"", False
@@ -120,8 +123,8 @@ class OffloadedUpdate(OffloadedWork):
     def use(self) -> None:
         """Attaches this result to the update, unless the entries or the shard's next dot have changed meanwhile."""
         if self.is_current:
-            # The update is about to refer to this object, so refer back only to a copy of it. A reference cycle would
-            # keep this memory until a full garbage collection.
+            # Keep only a copy of the update, because the update is about to refer to this object. A reference cycle
+            # would hold this memory until a full garbage collection.
             update, self._update = self._update, self._update.with_companions(self._update.companions)
             update.precomputed = self
 

@@ -20,7 +20,7 @@ SYSTEM_BYTES_MAX: Final = 255
 SYSTEMS_MAX: Final = 256
 """Limit on the number of systems that have entries."""
 
-# An emptied system must keep its causal contexts: if it were dropped and recreated, it would number its events from 1
+# A system whose entries were all removed cannot be dropped. If it were recreated, it would number its events from 1
 # again, and peers would discard them as duplicates. Empty systems count only toward this higher limit, so that mistyped
 # system names do not use up SYSTEMS_MAX.
 SYSTEMS_KNOWN_MAX: Final = 4096
@@ -54,7 +54,7 @@ DOCUMENT_BYTES_MAX: Final = 64 * 1024 * 1024
 # pushes that may be queued for one peer.
 DOCUMENT_UPDATE_BYTES_MAX: Final = 8 * 1024 * 1024 - 64 * 1024
 
-# Bounds the dots of one event. Its size in bytes is bounded by the size limit of an entry.
+# Limit on the operations on one entry in an update. It bounds the number of dots in an event.
 OPERATIONS_PER_UPDATE_MAX: Final = 4096
 KEYS_PER_UPDATE_MAX: Final = 64
 
@@ -62,9 +62,8 @@ KEYS_PER_UPDATE_MAX: Final = 64
 # hidden entry for operation ids.
 KEYS_PER_EVENT_MAX: Final = 2 * KEYS_PER_UPDATE_MAX + 1
 
-# Limit on the companion entries (hidden entries such as outbox calls) that an actor's turn writes in the same event as
-# its state. Further companion entries go into additional events, which follow immediately and share the commit of the
-# first event.
+# Limit on the hidden entries, such as outbox calls, that an actor's turn writes in the same event as its state. The
+# rest go into further events in the same commit.
 COMPANIONS_PER_EVENT_MAX: Final = KEYS_PER_EVENT_MAX // 2
 
 # Size limit of a push that combines several events. It is half of a typical socket buffer, or 300 to 500 small events.
@@ -82,9 +81,9 @@ PAYLOAD_BYTES_MAX: Final = 256 * 1024
 # other traffic. Entries that do not fit are sent by a shard transfer instead, which applies all its chunks atomically.
 REPAIR_BYTES_MAX: Final = 6 * 1024 * 1024
 
-# Limit on one message; above PAYLOAD_BYTES_MAX it is sent in fragments. Merging can grow an entry past its own limit,
-# so this fits an entry that 23 partitioned nodes each filled to ENTRY_BYTES_MAX, or a document of DOCUMENT_BYTES_MAX.
-# At most two messages per peer are reassembled at a time. Nodes of the first release accept 64 MiB.
+# Limit on one message. A message above PAYLOAD_BYTES_MAX is sent in fragments, and at most two per peer are reassembled
+# at a time. The limit fits a document of DOCUMENT_BYTES_MAX. It also fits the merge of an entry that 23 partitioned
+# nodes each filled to ENTRY_BYTES_MAX. Nodes of the first release accept 64 MiB.
 MESSAGE_BYTES_MAX: Final = 96 * 1024 * 1024
 
 # Limit on linked peers. By default a node pushes to every peer; above about 30 peers, forwarding along a tree is
@@ -94,8 +93,8 @@ PEERS_MAX: Final = 256
 # Limit on the bytes of pushes that are queued for one peer until they are passed to its link.
 OUTGOING_BYTES_PER_PEER_MAX: Final = 8 * 1024 * 1024
 
-# An incoming shard transfer buffers (stages) its chunks until it is complete. These limit the size of the chunks, and
-# how long they are kept without progress. A shard of 62,500 entries takes 7.5 MB.
+# An incoming shard transfer buffers its chunks until it is complete. These limit the total size of its chunks, and how
+# long they are kept without progress. A shard of 62,500 entries takes 7.5 MB.
 STAGED_BYTES_MAX: Final = 1024 * 1024 * 1024
 STAGED_KEPT_NS: Final = 600 * SECOND_NS
 
@@ -103,20 +102,19 @@ STAGED_KEPT_NS: Final = 600 * SECOND_NS
 # size, which an idle disk writes in about 10 ms.
 POSTPONED_BYTES_MAX: Final = 1024 * 1024
 
-# How long a push from a peer may stay unwritten if no reply depends on it, so that a stream of pushes shares commits.
-# The time counts from the last tick, which is long ago on an idle node, so a single push after a pause is written
-# immediately.
+# How long a peer's push may stay unwritten if no reply depends on it. The delay lets a stream of pushes share commits.
+# It counts from the last tick, so an idle node, which has not ticked recently, writes a push immediately.
 PUSH_WRITE_DELAY_MS: Final = 20
 
-# The value of `push_batch_ns` in real nodes. At one update every 1 to 2 ms, batching halves a peer's cost per
-# update because the peer wakes less often. The delay is less than one frame of a 60 Hz display.
+# How long real nodes batch their pushes (`push_batch_ns`). At one update every 1 to 2 ms, batching halves a peer's cost
+# per update because the peer wakes less often. The delay is less than one frame of a 60 Hz display.
 PUSH_BATCH_NS: Final = 10_000_000
 
 # Ten years. A longer ttl is effectively no expiry.
 TTL_MS_MAX: Final = 10 * 366 * 86_400_000
 
-# Limits on the recent PUSH messages that are kept. If an event arrives twice, they show whether it was merely resent or
-# whether two processes use the same replica id (`push.recent_frames`).
+# Limits on the recent PUSH messages that are kept to detect two processes with the same replica id. An event that
+# arrives a second time is compared with its first copy (`push.recent_frames`).
 RECENT_FRAMES_MAX: Final = 1024
 RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 
@@ -128,7 +126,7 @@ DIGEST_BYTES: Final = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationOptions:
-    """Timing and limits of a replica. Each name includes its unit.
+    """Timing and limits of a replica.
 
     Attributes:
         shards: shards per system. It must be the same in the whole cluster for the lifetime of the data; peers and

@@ -73,8 +73,8 @@ class LevelTimeout(NamedTuple):
     Attributes:
         acks: number of voters that acknowledged, including this node if it counts toward the quorum.
         needed: number of voters that the level requires.
-        is_preempted: True if the write was preempted before its deadline: so many voters promised a higher ballot that
-            the level cannot be reached. A later write shows whether this write took effect.
+        is_preempted: True if the write failed before its deadline, because too many voters have promised a higher
+            ballot. A later write shows whether this write took effect.
     """
 
     ticket: Hashable
@@ -85,6 +85,8 @@ class LevelTimeout(NamedTuple):
 
 class ReadAt(NamedTuple):
     """The result of a read at a consistency level: the join of the voters' copies, which they have on disk.
+
+    It also reports the success of `Replica.prepare` and `Replica.take_over`, and then has no entry.
 
     Attributes:
         found: whether the entry has any state.

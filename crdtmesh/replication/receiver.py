@@ -87,7 +87,7 @@ class Receiver:
         }
 
     def peer_up(self, peer: str) -> None:
-        """Handles a new link. Unless this node is read-only, reports that it holds no bases for compressed pushes."""
+        """Handles a new link. Unless this node is read-only, tells the peer that it accepts compressed pushes."""
         self._incoming[peer] = Incoming()
         if self._kernel.read_only_reason is None:
             self._kernel.send_body(peer, Kind.PUSH_RESET, b"")
@@ -117,7 +117,8 @@ class Receiver:
     def _on_step_done(self, message: OffloadedMessage) -> None:
         """Runs after a thread has decoded or joined a large message.
 
-        If no step remains and no earlier message is ahead, applies the message and then those that waited for it.
+        Applies the message, and then the messages that waited for it. Applies nothing if the message needs the thread
+        again, or must wait for an earlier message.
         """
         try:
             for frame in self._offloaded_messages.finish_step(message):
@@ -150,8 +151,8 @@ class Receiver:
         if take is None:
             raise CodecError(f"{frame.kind.name} is not a valid message between peers")
         if Kind.CONFIRM <= frame.kind <= Kind.INHERIT:
-            # Catch up with changes of the voter list first, because responses that were given under different lists
-            # must not add up to a majority.
+            # Check for a new voter list before handling a quorum message, because responses under different lists must
+            # not add up to a majority.
             self._quorum.follow()
         if form is None:
             take(source)

@@ -254,9 +254,11 @@ class Replica:
     def apply(self, update: Update, *, ticket: Hashable | None = None, wall_ms: int) -> UpdateResult:
         """Applies an update as one atomic event, and replicates it to all peers.
 
-        If the update has more than COMPANIONS_PER_EVENT_MAX companions (hidden entries such as outbox calls), the rest
-        follow in further events. If this node holds too small a share of a bounded counter, `RightsWanted` is emitted
-        before the error is raised.
+        The event holds at most COMPANIONS_PER_EVENT_MAX of the update's hidden entries, such as outbox calls. The rest
+        follow in further events.
+
+        If the update spends more of a bounded counter than this node's share, `RightsWanted` is emitted and
+        `InsufficientRights` is raised.
 
         Args:
             update: the update. If an actor's turn holds a snapshot of an entry, that snapshot must be the update's
@@ -290,7 +292,7 @@ class Replica:
         self._event_writer.formats.require(version)
 
     def await_store(self) -> None:
-        """Forces a commit, even without new data, and holds later replies and messages until the store confirms it."""
+        """Forces a commit, even without new data. Later replies and messages wait until it is on disk."""
         if self._kernel.read_only_reason is None:
             self._kernel.keep(RequireFormat(FORMAT_FIRST))
 
@@ -369,7 +371,7 @@ class Replica:
 
     @property
     def awaits_disk(self) -> bool:
-        """Whether a reply, a message or a checkpoint waits for a commit in flight.
+        """Whether a reply, a message or a checkpoint waits for a disk write that is in progress.
 
         If not, the driver may delay calling `persisted`.
         """
@@ -520,8 +522,8 @@ class Replica:
     def take_over(self, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
         """Copies all events and promised ballots from a majority of the voters to this node's disk.
 
-        The remaining voters do this before a voter is removed, so that no confirmed write is lost with it. `ReadAt` or
-        `LevelTimeout` follows for the ticket.
+        The remaining voters do this before a voter is removed, so that no confirmed write is lost with it. `ReadAt`,
+        `CommitFailed` or `LevelTimeout` follows for the ticket.
         """
         self._quorum.take_over(ticket, timeout_ns=timeout_ns, now_ns=now_ns)
 
@@ -557,12 +559,12 @@ class Replica:
         return self._transfer.auditor.warnings()
 
     def relieve(self) -> None:
-        """Reacts to memory pressure by removing expired entries without waiting for unreachable voters."""
+        """Reacts to memory pressure: for a while, expired entries are removed without asking the other voters."""
         self._polls.hurry()
 
     @property
     def lagging(self) -> frozenset[str]:
-        """The peers that missed a push or could not decompress it, and whose anti-entropy round has not started yet."""
+        """The peers that missed a push and still wait for the anti-entropy round that repairs them."""
         return frozenset(self._kernel.outbox.lagging)
 
     @property
@@ -582,7 +584,7 @@ class Replica:
         return self._systems.read(key)
 
     def remove_with(self, companions_of: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
-        """Registers a function that lists an entry's hidden companion entries, which are removed when it expires."""
+        """Registers a function that returns the keys of the hidden entries to remove along with an expired entry."""
         self._updates.companions_of = companions_of
 
     def peek(self, key: EntryKey) -> EntryView | None:
@@ -600,7 +602,8 @@ class Replica:
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
         """Returns True if an update of the entry with this operation id was applied, and the id has not expired.
 
-        Writes of an opaque state do not count, because they may have lost to a concurrent write.
+        An id that was written with an actor's opaque (last-writer-wins) state does not count, because that write may
+        have lost to a concurrent write.
         """
         kept = self.read(operation_ids.ids_key(key))
         return operation_ids.is_repeated(kept, operation_id, wall_ms=self.ids_now_ms(wall_ms))
@@ -719,7 +722,7 @@ class Replica:
     # --- driving the core
 
     def at(self, now_ns: int) -> None:
-        """Sets the monotonic time, from which the retention of the next updates' operation ids is counted.
+        """Sets the monotonic time, which is used to decide when a stored operation id is old enough to be removed.
 
         Call it before an update that does not directly follow a `tick`. An idle node without peers may not have ticked
         for hours, and the next tick would then remove the new id at once.

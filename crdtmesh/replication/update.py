@@ -41,8 +41,8 @@ class Update:
         inside: the entries whose expiry time is embedded in their new value, instead of being given by `ttl_ms`.
         companions: hidden entries that a turn writes with its state, such as outbox calls (`state.durable_calls`).
         answer: the reply to store with the operation id.
-        is_batch: True if the update changes several entries. Also True if it has a ttl or an operation id, except for
-            turns and linearizable writes, which check for duplicates themselves.
+        is_batch: True if the update changes several entries, or has a ttl or an operation id. A ttl or id does not
+            count for an actor's turn or a linearizable write, because these check for duplicates themselves.
         precomputed: the `OffloadedUpdate` that precomputed this update in a thread, if any.
     """
 
@@ -105,10 +105,9 @@ class Update:
 
     @property
     def is_read_only(self) -> bool:
-        """Whether the update has no operations and is not a batch (`is_batch`).
+        """Whether the update only reads a linearizable register: it has no operations, and `is_batch` is False.
 
-        Such an update reads a linearizable register: a majority confirms the current value, which is written again if
-        necessary.
+        A majority then confirms the current value, which is written again if necessary.
         """
         return not self.operations and not self.is_batch
 

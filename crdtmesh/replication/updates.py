@@ -139,7 +139,7 @@ class Updates:
         return UpdateResult(run, _touched(changes, entry), entry)
 
     def _apply_in_parts(self, update: Update, *, ticket: Hashable | None, wall_ms: int) -> UpdateResult:
-        """Applies an update as several events, because it has too many hidden entries (outbox calls) for one."""
+        """Applies an update as several events, because its hidden entries, such as outbox calls, do not fit in one."""
         require_size(update)
         companions, most = update.companions, COMPANIONS_PER_EVENT_MAX
         done = self.apply(update.with_companions(companions[:most]), ticket=None, wall_ms=wall_ms)
@@ -232,9 +232,9 @@ class Updates:
         """Validates an update, and removes its entries if they have expired.
 
         Returns:
-            None if the update is a duplicate. Otherwise a tuple of: the shard; the (key, operations) parts, including
-            those for operation ids and outbox calls; each part's existing entry or None; and a (key, ttl) pair for each
-            ttl to set.
+            None if the update repeats an operation id. Otherwise the shard and three lists. The first has each key with
+            its operations, including the hidden keys for operation ids and outbox calls. The second has the existing
+            entry for each of these keys, or None. The third has the ttls to set, with their keys.
         """
         operation_id, updates = update.operation_id, update.parts
         self._begin(wall_ms)
@@ -281,7 +281,11 @@ class Updates:
         made: list[Entry],
         view: Snapshot | None = None,
     ) -> list[_Part]:
-        """Returns the validated entries of an update and their expiry entries. Appends new entries to `made`."""
+        """Validates an update's operations, and returns each entry to change with its operations.
+
+        The result includes the hidden entries that store expiry times. Entries that had to be created are appended to
+        `made`.
+        """
         parts: list[_Part] = [
             (self._entry(shard, key, entry, operations, made, view), operations)
             for (key, operations), entry in zip(updates, found, strict=True)
@@ -347,7 +351,7 @@ class Updates:
     # --- internals
 
     def _ttl_of(self, key: EntryKey, ttl_ms: int | None) -> int | None:
-        """Returns the ttl to set: the caller's, or else that of a ttl rule. None leaves the expiry unchanged."""
+        """Returns the ttl to set: the caller's, or else the configured one. None leaves the expiry unchanged."""
         if ttl_ms is None:
             return self._expiry.rule_ms(key)
         checked = checked_ttl(key, ttl_ms)

@@ -7,9 +7,9 @@ A promise is on disk before the response is sent. A voter that lost it in a cras
 
 A promise outlives its entry, so ballots keep growing after a removal, and a reacquired lock gets a greater token.
 
-A sole voter keeps its promises only in memory, because all activations end with its process. The promised ballots are
-below the upper bound of the voter's hybrid clock. That bound is on disk, and after a restart the voter promises only
-ballots above it. When another node catches up, the voter sends it all promises and also writes them to disk.
+A sole voter keeps its promises only in memory, because all activations end with its process. It promises such ballots
+only below the stored upper bound of its hybrid clock, and after a restart only above that bound. When another node
+catches up, the voter sends it all promises and also writes them to disk.
 
 The number of promises is bounded. The oldest promises are merged into the *floor*, a single promise that applies to
 every key that has no promise of its own. The floor may refuse a very old activation, which then continues with a higher
@@ -35,8 +35,8 @@ The byte alone is the key of the floor, the promise for all entries that have no
 # each, they take 50 MB.
 PROMISES_MAX: Final = 262_144
 
-# When PROMISES_MAX is exceeded, the oldest 1/_PARTS of the promises are merged into the floor (one promise for all
-# other keys) at once, so that the floor's row is rarely written.
+# Above PROMISES_MAX, the oldest 1/_PARTS of the promises are merged into one promise that covers all keys without their
+# own. Merging many at once means that this promise is rarely written to disk.
 _PARTS: Final = 16
 
 HASH_BYTES: Final = 16
@@ -49,7 +49,7 @@ Counters follow the clock in milliseconds, so this increment is small compared w
 """
 
 _ANY: Final = bytes(HASH_BYTES)
-"""A reserved key hash that stands for all entries. No new ballot is promised unless it exceeds this key's promise."""
+"""A reserved key hash whose ballot is a lower bound for new promises on all entries; see `Promises.begin_above`."""
 
 
 class Promises:
@@ -143,7 +143,7 @@ class Promises:
     def inherit(self, promises: Iterable[tuple[bytes, Ballot]]) -> None:
         """Merges another voter's promises into this voter's, keeping the higher ballot for each key.
 
-        A new voter must honour them, because a proposer may rely on a majority that the new voter now helps to replace.
+        A new voter must honour the promises of the earlier voters, because a proposer may still rely on them.
         """
         for name, ballot in promises:
             if not name:

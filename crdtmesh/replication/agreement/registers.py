@@ -100,10 +100,10 @@ def by_rank(store: RegisterStore) -> list[Cell]:
 
 
 def write_without_ballot(store: RegisterStore) -> Cell | None:
-    """Returns the latest write without a ballot that is concurrent with a linearizable value, or None.
+    """Returns the latest plain write that is concurrent with a register's linearizable value, or None.
 
-    The writing node did not know yet that the register is linearizable, so the write must be proposed again under a
-    ballot.
+    A plain write has no ballot, because its node did not know yet that the register is linearizable. It must be
+    proposed again under a ballot.
     """
     if len(store) < 2:
         return None

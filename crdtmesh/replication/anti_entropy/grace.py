@@ -19,12 +19,12 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# The grace period (how long anti-entropy waits for a push in flight) is at least a twentieth of the interval between
-# rounds. A shorter period would not repair anything sooner.
+# Anti-entropy gives a push a grace period to arrive before it repairs the event. That period is at least 1/_FLOOR_SHARE
+# of the interval between rounds, because a shorter period would not repair anything sooner.
 _FLOOR_SHARE: Final = 20
 
-# How often a shard's set of applied events is sampled per grace period. Only events in a sample that is one grace
-# period old are repaired, so two samples add at most half a period to a repair.
+# Samples of a shard's applied events per grace period. An event is repaired only once it is in a sample that is one
+# period old, so sampling twice delays a repair by at most half a period.
 _SAMPLES: Final = 2
 
 
@@ -85,9 +85,9 @@ class _Sample(NamedTuple):
 
 
 class AppliedHistory:
-    """Remembers which events each shard had applied one grace period (the usual delay of a push) ago.
+    """Keeps recent samples of each shard's applied events, to tell old events from new ones.
 
-    Anti-entropy leaves newer events to the pushes that may still be in flight. Keeps a few samples per shard.
+    Anti-entropy normally repairs only old events, because the push of a new event may still be in flight.
 
     Attributes:
         next_ns: when the next sample is due.
@@ -113,7 +113,10 @@ class AppliedHistory:
                 samples.popleft()
 
     def older_than_grace(self, shard: Shard, now_ns: int) -> CausalContext:
-        """Returns a shard's events that are too old for a push to still be in flight. Empty without an old sample."""
+        """Returns the events that a shard applied so long ago that their pushes should have arrived by now.
+
+        The result is empty if no sample is that old.
+        """
         until_ns = now_ns - self._grace.ns
         for sample in reversed(self._samples.get((shard.system, shard.number), ())):
             if sample.time_ns <= until_ns:

@@ -23,8 +23,8 @@ WHOLE_BYTES: Final = 8
 # already shown. If two hashes collide (probability 2**-32), the difference is found after the next event in the shard.
 SHORT_BYTES: Final = 4
 
-# Size of the *mark* in a DIGEST: a hash of the sender's cached copy of the receiver's applied sets. If the mark
-# matches, the receiver responds with only the changes to that copy.
+# Size of a DIGEST's `mark`. The sender caches the events that the receiver last reported as applied, and the mark is a
+# hash of that cache. If the receiver's own cache has the same hash, it reports only the changes.
 MARK_BYTES: Final = 4
 
 
@@ -70,7 +70,7 @@ Vector = CausalContext | Changes
 
 
 class Vectors(NamedTuple):
-    """The body of a VECTORS message: for each shard that differs, the events that the sender has applied (its vector).
+    """The response to a DIGEST. For each shard that differs, it has the sender's applied events (a *vector*).
 
     Attributes:
         base: the hash of the cached vectors on which the `Changes` are based. If empty, the receiver must drop its

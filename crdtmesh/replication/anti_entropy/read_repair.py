@@ -24,8 +24,8 @@ def entry_messages(
     Entries that were changed atomically with them (by a multi-key event) are included.
 
     Returns:
-        The messages, and the events of these entries that the peer lacks. There are no messages if the peer lacks none,
-        or if it lacks events that are no longer indexed (`Shard.reaches`) and therefore needs the whole shard.
+        The messages, and the events of these entries that the peer lacks. There are no messages if it lacks none. There
+        are also none if it is so far behind that it needs the whole shard (`Shard.reaches`).
 
     Complexity: O(events that the peer lacks in the whole shard).
     """
@@ -57,7 +57,8 @@ def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> Cau
 def requested_entries(shard: Shard, name: tuple[str, str], missing: CausalContext) -> list[int]:
     """Returns the shard-local numbers of the entries that a quorum read requests.
 
-    These are one entry and the hidden entry that holds its expiry time, or the entries with a key prefix.
+    A read of one entry also requests the hidden entry that holds its expiry time. A read of a key prefix requests the
+    entries under that prefix.
 
     Args:
         name: key and type name. If the type name is empty, the key is a prefix.

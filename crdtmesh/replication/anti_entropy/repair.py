@@ -55,8 +55,8 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.task_kinds import MaintenanceTask
 
-# For this many round intervals, a peer that may have missed pushes gets full repairs: all events that it lacks,
-# including those too recent for a normal round. There are two, because a slow disk may delay the first round.
+# A normal round skips recent events, because their pushes may still arrive. A peer that may have missed pushes is sent
+# these events too, for this many round intervals. It is two because a slow disk may delay the first round.
 _ROUNDS_IN_FULL: Final = 2
 
 # If pushes are forwarded between neighbours, the gap between anti-entropy rounds doubles while nothing is missing, up
@@ -99,7 +99,7 @@ class Repairer:
         self.overfull: Final[list[RepairSession]] = []
         self._grace = Grace(options)
         self.history: Final = AppliedHistory(self._grace)
-        # The peers that are sent all events that they lack, even recent ones (full repairs), and since when.
+        # The peers that may have missed pushes, and since when. Their repairs include even recent events.
         self._in_full: dict[str, int] = {}
         self._missing: dict[ShardName, _MissingEvents] = {}
         # The sets of applied events that this replica last sent to each peer, and those that it last received. Later
@@ -139,9 +139,9 @@ class Repairer:
     def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
         """Chooses the peer for an anti-entropy round if pushes are forwarded, or None to skip the round.
 
-        Most rounds are skipped while nothing is missing. Events that arrive by repair are not forwarded, so this node's
-        neighbours probably lack them too. After a repair, rounds therefore go to the neighbours until those events are
-        old enough to be repaired (the grace period), and then once more to each neighbour.
+        While nothing is missing, most rounds are skipped. After a repair, the rounds go to this node's neighbours. They
+        probably lack the same events, because repaired events are not forwarded. This lasts until the events are old
+        enough to be repaired, plus one round for each neighbour.
         """
         self._rounds += 1
         self._grace.hold(relay.spread_ns(peers))
@@ -206,7 +206,10 @@ class Repairer:
         return self._session_number
 
     def trimmed(self, shard: Shard) -> None:
-        """Ends the repairs of peers that lack events which were just trimmed from the shard's dot-to-entry index."""
+        """Ends the repairs that cannot continue because old events were dropped from the shard's dot-to-entry index.
+
+        A peer that lacks these events needs the whole shard instead.
+        """
         name = shard.system, shard.number
         for stream in self._streams.values():
             session = stream.sessions.get(name)
@@ -282,9 +285,10 @@ class Repairer:
         return head + encode_vectors(held.table, Vectors(b"" if is_fresh else mark, tuple(vectors)))
 
     def expand(self, peer: str, system: str, vectors: Vectors) -> list[tuple[int, CausalContext]] | None:
-        """Decodes and caches a peer's sets of applied events (vectors), which may be deltas against cached vectors.
+        """Returns the events that a peer has applied in each shard of its VECTORS message, and caches them.
 
-        Returns None if the base of the deltas is not cached.
+        The message may have only the changes since the peer's previous message. Returns None if that base is not
+        cached.
 
         Raises:
             CodecError: the deltas do not fit the cached vectors.

@@ -32,8 +32,8 @@ from crdtmesh.replication.state.rows import name_in
 from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.unknown_types import type_of
 
-# To fill a repair message, the sender needs each entry's size. Estimates are upper bounds, so an entry estimated above
-# this size is encoded to measure it. For a large entry that is too slow, so it is measured only if its estimate exceeds
+# Entry sizes are estimates, and may be far too high. To fill a repair message well, an entry with an estimate above
+# this is measured by encoding it. That is too slow for a large entry, which is measured only if its estimate exceeds
 # the message limit.
 _MEASURED_ABOVE_BYTES: Final = 4096
 
@@ -147,7 +147,7 @@ class RepairSession:
         return repair, body
 
     def written(self, repair: messages.Repair, body: bytes | None) -> bytes:
-        """Returns the body to send for a message from `draft`. Encodes it now if `body` is None (the thread failed).
+        """Returns the body to send for a message from `draft`. Encodes it now if a worker thread failed to do so.
 
         If the body is too large, the chunk is sent without its entries and `is_overfull` is set.
         """
@@ -166,9 +166,9 @@ class RepairSession:
     def _refresh(self) -> None:
         """Updates the causal contexts for the next chunk with the dots that arrived since the previous chunk.
 
-        `_base`, the context that makes the peer drop removed elements, is updated too: this replica may meanwhile have
-        learned of, and removed, a dot that the peer has applied (scenario `removal_learnt_between_chunks`). The set of
-        applied events that the peer reported at the start is still safe to use, because it only grows.
+        This includes `_base`, the context that makes the peer drop removed elements. Since the previous chunk, this
+        replica may have learned that one of the peer's elements was removed. The peer's initial report of its applied
+        events is still safe to use, because that set only grows.
         """
         self._base = self.shard.known.intersection(self.theirs)
         for first, last in self.shard.known.difference(self._seen).intervals():
@@ -239,8 +239,8 @@ class RepairSession:
     def _size(self, entry: Entry, *, is_exact: bool) -> int:
         """Estimates how many bytes are sent for an entry's CRDT state.
 
-        Above `_MEASURED_ABOVE_BYTES`, the size is scaled by the share of dots that the peer lacks. From
-        `OFFLOAD_BYTES_MIN` on, counting dots is slow, so the full size is used unless `is_exact` is set.
+        Only the dots that the peer lacks are sent, so the size is scaled by their share. A small entry counts in full.
+        So does a large entry unless `is_exact` is set, because counting its dots is slow.
         """
         is_large = entry.size_bytes >= OFFLOAD_BYTES_MIN and not is_exact
         if entry.size_bytes <= _MEASURED_ABOVE_BYTES or is_large or not self.theirs:
@@ -281,7 +281,10 @@ class RepairSession:
         return entry
 
     def _entry_state(self, number: int, *, is_copied: bool) -> EntryState:
-        """Returns an entry's complete state (as bytes if it is not decoded), with its dots that the peer lacks."""
+        """Returns an entry's complete state, and those of its dots that the peer lacks.
+
+        If the entry has not been decoded yet, the state is its encoded row.
+        """
         row = self.shard.entries.packed(number)
         if row is not None:
             name = EntryName(*name_in(row))

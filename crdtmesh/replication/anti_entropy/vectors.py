@@ -19,8 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.anti_entropy.messages import MARK_BYTES, Changes
 
-# Limit on the size of a `VectorMemory`, counted in the start and end points of its dot ranges, at 8 to 40 bytes each.
-# It is enough for 30 peers, 16 shards and 250 replica ids.
+# Limit on the cache of the peers' applied events (`VectorMemory`). It counts the start and end points of dot ranges,
+# which take 8 to 40 bytes each. It is enough for 30 peers, 16 shards and 250 replica ids.
 REMEMBERED_BOUNDS_MAX: Final = 250_000
 
 
@@ -104,9 +104,10 @@ class Remembered(NamedTuple):
 
 
 class VectorMemory:
-    """Caches each shard's vector (set of applied events) as last sent to, or last received from, each peer.
+    """Caches the sets of applied events (*vectors*) that were last exchanged with each peer, by shard.
 
-    The next anti-entropy round then needs to send only the changes.
+    The next anti-entropy round then needs to send only the changes. One instance holds the sent vectors, and another
+    the received vectors.
 
     Args:
         bounds_max: limit on the interval bounds of all cached vectors. The least recently used peer is evicted first.
@@ -124,7 +125,10 @@ class VectorMemory:
         return self._peers.get(peer, {}).get(system, {})
 
     def mark(self, peer: str, system: str) -> bytes:
-        """Returns a hash of the cache for a peer and system, to compare with the peer's; empty if there is none."""
+        """Returns a hash of what is cached for a peer and system, or empty bytes if nothing is cached.
+
+        The two nodes compare these hashes to check that their caches agree.
+        """
         shards = self.of(peer, system)
         if not shards:
             return b""

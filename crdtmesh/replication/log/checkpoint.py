@@ -52,9 +52,9 @@ PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
 SHARD_KIND: Final = b"s"
 
-# Job entries up to this size are kept in memory as encoded rows once they are written. Most jobs are waiting or have
-# ended, and a row takes a quarter of the memory. Larger entries are left alone: they are mostly payload, and a thread
-# may be working on them.
+# After a checkpoint, a job entry up to this size stays in memory only in encoded form, which takes a quarter of the
+# space. That pays because most jobs are waiting or have ended. Larger entries stay decoded, because they are mostly
+# payload and a thread may be working on them.
 _REPACKED_BYTES_MAX: Final = 4_096
 
 # Dot ranges per row of the dot-to-entry index. At about 6 bytes each, a row is at most about 400 kB.
@@ -93,14 +93,18 @@ class PeersRow(NamedTuple):
 # it a second time would be slow.
 _KEPT_ROW_BYTES_MIN: Final = 64 * 1024
 
-# A checkpoint starts when the log would take too long to replay. For that estimate (`counted_bytes`), each event counts
-# as at most _EVENT_BYTES, but a log row counts as at least 1/_LENGTH_PART of its size.
+# Weights with which `counted_bytes` estimates the log's replay time, which decides when a checkpoint starts. An event
+# counts as at most _EVENT_BYTES. A log row counts as at least 1/_LENGTH_PART of its size.
 _EVENT_BYTES: Final = 128
 _LENGTH_PART: Final = 8
 
 
 class _Mark(NamedTuple):
-    """A shard at the start of a checkpoint: its sets of dots, and its counts of multi-key events and index trims."""
+    """A shard's bookkeeping at the start of a checkpoint, which the checkpoint stores when it finishes.
+
+    The sets of dots are copies of the shard's attributes. `spans` counts its multi-key events, and `trims` how often
+    old events were dropped from its dot-to-entry index.
+    """
 
     shard: Shard
     applied: CausalContext
@@ -111,7 +115,7 @@ class _Mark(NamedTuple):
 
 
 class _Covered(NamedTuple):
-    """What the last checkpoint stored for a shard: its sets of dots, and its counts of multi-key events and trims."""
+    """What the last checkpoint stored for a shard, so that the next one can write only the changes; see `_Mark`."""
 
     applied: CausalContext
     known: CausalContext
@@ -226,7 +230,7 @@ class Checkpoints:
         self._marks = []
 
     def _is_covered(self, mark: _Mark) -> bool:
-        """Returns True if a shard's sets of dots and its index on disk are current, as for an idle shard."""
+        """Returns True if the last checkpoint already stored a shard's current sets of dots and dot-to-entry index."""
         if mark.trims != mark.shard.trims:
             return False
         return self._written.get((mark.shard.system, mark.shard.number)) == mark[1:]
@@ -242,7 +246,10 @@ class Checkpoints:
         shard.entries.settle()
 
     def _index_records(self, mark: _Mark) -> Iterator[Record]:
-        """Yields the rows of a shard's dot-to-entry index: those new since the last checkpoint, or all after a trim."""
+        """Yields the rows that store the additions to a shard's dot-to-entry index since the last checkpoint.
+
+        If old events were dropped (trimmed) from the index meanwhile, the whole index is rewritten.
+        """
         shard = mark.shard
         name = shard.system, shard.number
         rows = self._index_rows.get(name, 0)
@@ -319,7 +326,7 @@ def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: i
 
 
 def _offload_row(shard: Shard, number: int) -> OffloadedRow | None:
-    """Queues a large entry for encoding in a thread, marks it clean, and returns the task. None if not queued."""
+    """Queues a large entry for encoding in a thread, and marks it clean. Returns None if it needs no thread."""
     entry = None if shard.entries.packed(number) is not None else shard.entries.numbered(number)
     row = None if entry is None else shard.offloaded_rows.ask(entry, shard.table)
     if row is not None:

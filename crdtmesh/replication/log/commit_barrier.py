@@ -17,7 +17,7 @@ Send = tuple[str | None, bytes]
 
 
 class OwnCopy(NamedTuple):
-    """The handle (ticket) with which a local read, or a batch of quorum requests, waits for the local disk.
+    """Identifies a local read, or a batch of quorum writes, while it waits for this node's disk.
 
     Attributes:
         number: identifies the batch; 0 for a read.
@@ -68,21 +68,21 @@ class CommitBarrier:
         return any(group.tickets or group.sends for group in self._pending)
 
     def record(self, record: Record) -> None:
-        """Adds a record that the next flush must write. All later tickets and messages wait for it."""
+        """Adds a record that the next flush must write. All later replies and messages wait for it."""
         self._open.records.append(record)
         self.expect()
 
     def defer(self, record: Record) -> None:
-        """Adds a record without forcing a write. The next ticket or message waits for it, which forces the write."""
+        """Adds a record without forcing a write. The next reply or message waits for it, which forces the write."""
         self._open.records.append(record)
         self._latest = self._open
 
     def postpone(self, record: Record) -> None:
-        """Adds a record that no ticket or message needs to wait for. Records are still written in order."""
+        """Adds a record that no reply or message needs to wait for. Records are still written in order."""
         self._open.records.append(record)
 
     def expect(self) -> None:
-        """Makes later tickets and messages wait for the open group, whose record will be added before it is closed."""
+        """Makes later replies and messages wait for the next disk write, whose record the caller adds later."""
         self._latest = self._open
         self.is_open_awaited = True
 
@@ -103,7 +103,7 @@ class CommitBarrier:
         return True
 
     def _awaited(self) -> Group | None:
-        """Returns the group that a new ticket or message must wait for, and marks it as awaited."""
+        """Returns the commit that a new reply or message must wait for, or None. Makes it due if it has not begun."""
         if self._latest is self._open:
             self.is_open_awaited = True
         return self._latest

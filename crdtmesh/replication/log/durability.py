@@ -24,7 +24,10 @@ class Durability:
         self._rules = KeyRules(rules)
 
     def of(self, system: str, events: Iterable[Event]) -> int:
-        """Returns the entries' shortest interval: SYNC_MS if any is `sync`, NEVER_MS if all are `none`."""
+        """Returns how many milliseconds these events may wait to be written, by the strictest rule of their keys.
+
+        The result is SYNC_MS if a key is `sync` or has no rule, and NEVER_MS if all keys are `none`.
+        """
         if self._rules.is_empty:
             return SYNC_MS
         shortest = NEVER_MS

@@ -75,7 +75,7 @@ class FormatTracker:
                     self.require(_format_of_value(decoded(cell)))
 
     def check_rows(self, shard: Shard, names: Sequence[EntryName]) -> None:
-        """Like `check`, for entries that a shard transfer has delivered as encoded rows."""
+        """Upgrades the format on disk if needed, for entries that a shard transfer has delivered as encoded rows."""
         registers = shard.entries.keys_of(REGISTER_TYPE)
         for name in names:
             self._check_key(name.key)

@@ -92,7 +92,7 @@ class RowLoader:
         self._entries: EntryTable | None = None
 
     def load_next(self, rows: StateRows) -> bool:
-        """Loads rows in bulk if all are entries of the same shard as the last loaded entry. Returns False if not.
+        """Loads rows in bulk if all are entries in the shard of the previous entry. Returns False if it loads none.
 
         Raises:
             CorruptRecord: a row does not start like an entry, or two rows have the same name.

@@ -31,8 +31,8 @@ _NAME_BYTES: Final = 4
 # A compressed payload starts with a msgpack array header. Other payloads start with 0 or 1 (`fragments`).
 _HEADS: Final = frozenset((*range(0x90, 0xA0), 0xDC))
 
-# Payloads that mean "same as the reference push (the base for compression)": an empty array of differences, or no
-# payload at all.
+# Payloads that say that a push equals the earlier push that it is compressed against: an empty array of differences, or
+# no bytes.
 _NO_CHANGES: Final = (b"\x90", b"")
 
 M = TypeVar("M")

@@ -34,7 +34,7 @@ BATCH_BYTES_MAX: Final = 64 * 1024
 
 
 def coalesce(table: ReplicaTable, events: Sequence[Event]) -> list[Event]:
-    """Merges the events of each key, up to _JOINED_MAX at a time, so that fewer events are sent and logged.
+    """Merges the events of each key in groups of up to _JOINED_MAX, so that fewer events are sent and logged.
 
     Args:
         events: events of one shard and replica id, ordered by dot.
@@ -227,10 +227,10 @@ class Outbox:
 
     @property
     def due_ns(self) -> int | None:
-        """When the driver must wake to send the batched pushes, or None if nothing is queued.
+        """When a timer must fire to send the batched pushes, or None if nothing is queued.
 
-        This is one batch interval after they become due, because a busy driver usually sends them earlier without a
-        timer.
+        The timer is only a fallback, so it is set one batch interval late. A busy node wakes earlier for other work,
+        and sends the pushes then.
         """
         return self._left_ns + 2 * self._batch_ns if self._payloads else None
 

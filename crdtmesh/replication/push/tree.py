@@ -31,9 +31,9 @@ _BATCH_BYTES_MAX: Final = 256 * 1024
 # A batch with at most this many events may be sent as one push per event, which compresses better (`Relay.pushes`).
 _SEPARATE_MAX: Final = 32
 
-# Limit on the size (64 KiB) of the set of dots that were already forwarded, counted in start and end points of ranges,
-# beyond two per replica id. Events that arrive by repair leave gaps in that set. Above the limit the gaps are filled,
-# so a late push of such an event is not forwarded.
+# Limit on the set of dots that were already forwarded, about 64 KiB. It counts the start and end points of ranges, not
+# including two per replica id. Events that arrive by repair leave gaps in the set. Above the limit the gaps are filled,
+# and a late push of such an event is then not forwarded.
 _BOUNDS_MAX: Final = 2048
 
 
@@ -108,9 +108,9 @@ class Relay:
         self._timers = timers
         self._batch = RelayBatch()
         self._next_ns = 0
-        # The dots that were pushed to or issued by this node, by system and shard. The shard's set of applied events
-        # cannot be used instead, because an event that first arrived by a repair must still be forwarded, or downstream
-        # nodes would not get it.
+        # The dots that this node has issued or received in a push, by system and shard. They keep an event from being
+        # forwarded twice. The shard's applied events cannot serve for this, because a pushed event must be forwarded
+        # even if a repair delivered it first.
         self._passed: dict[tuple[str, int], CausalContext] = {}
         # The replica ids of the events in the previous batch, by peer and system. A batch with the same writers
         # compresses well as one message.

@@ -32,7 +32,8 @@ class BallotSelection:
     def first(self, key: EntryKey, ballot: Ballot, above: Ballot) -> Ballot:
         """Chooses the first ballot of a Paxos prepare, promises it locally, and returns it.
 
-        Returns `ballot` itself unless it is `NO_BALLOT`, or `above` or a local promise has overruled it.
+        `ballot` is reused if it is still the highest, compared with `above` and with this node's promise for the entry.
+        Otherwise, and for `NO_BALLOT`, a new ballot is chosen.
         """
         highest = max(above, self._promises.of(key))
         if ballot == NO_BALLOT or not (ballot == highest or ballot.preempts(highest)):
@@ -59,7 +60,7 @@ class BallotSelection:
         return self._rng.randrange(1, _PAUSE_NS << min(read.refusals, _PAUSE_DOUBLINGS))
 
     def apply_own_promises(self, batch: Batch) -> None:
-        """Records this node's own refusal for each write in a batch whose ballot is below its own promise."""
+        """Counts this node as refusing the writes in a batch for whose entries it has promised a higher ballot."""
         for claim in batch.claims:
             if self._promises.of(EntryKey(batch.shard.system, *claim.name)) > claim.ballot:
                 batch.refused.setdefault(claim, {})[self._kernel.node] = None

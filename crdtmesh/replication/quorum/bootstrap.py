@@ -79,7 +79,7 @@ class Bootstrap:
         self._coordinator = coordinator
 
     def status(self) -> BootstrapStatus:
-        """Returns whether this node is in no mesh, a single-node mesh (and how old that is), or a larger mesh.
+        """Returns which kind of mesh this node is in: none, a single-node mesh of some age, or a larger mesh.
 
         Complexity: O(1) while the voter list is unchanged.
         """
@@ -122,9 +122,10 @@ class Bootstrap:
     def record_doubled_age(self) -> None:
         """Records that this node's time as the sole voter has doubled.
 
-        Does nothing if the disk has failed, if this node is no longer the sole voter, or if the age is at its limit.
         The age matters if two single-node meshes meet, because the younger mesh dissolves and joins the older.
-        While the node waits for a new replica id it cannot write, so it tries again after a second.
+
+        Does nothing if the disk has failed, if this node is no longer the sole voter, or if the age is at its limit. A
+        node that waits for a new replica id cannot write, so it tries again after a second.
         """
         if self._kernel.is_identity_lost:
             self._kernel.timers.arm((Timer.AGE, None), self._kernel.now_ns + _SECOND_NS)

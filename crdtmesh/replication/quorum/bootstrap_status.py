@@ -30,8 +30,8 @@ _CAPABILITY: Final = "mesh="
 _NEW: Final = "new"
 _INVITED: Final = "invited"
 
-# Limit on `BootstrapStatus.first_voter`. The status is sent in the link handshake as a capability string. That string
-# is limited to 32 bytes, of which the prefix, the step and a separator take up to 8.
+# Limit on `BootstrapStatus.first_voter`. The status is sent in the link handshake as a string of at most 32 bytes, and
+# its other parts take up to 8.
 _FIRST_VOTER_BYTES_MAX: Final = 24
 
 DISK_TAG_CHARS: Final = 8

@@ -9,10 +9,10 @@ from crdtmesh.replication.state.shard import Shard
 
 
 class CatchUpTargets:
-    """What one peer reported in response to a catch-up request (TELL).
+    """What this node must obtain to have caught up with one peer, according to that peer's response.
 
-    This is the events that it has applied in each shard, which parts of its Paxos promises have arrived, and whether it
-    counts toward quorum.
+    `by_system` has the events that the peer has applied in each shard. Its Paxos promises come in several messages, and
+    `parts` has the numbers of those that have arrived. `status` says whether the peer counts toward quorum.
     """
 
     __slots__ = ("_missing", "by_system", "is_complete", "parts", "status")

@@ -55,8 +55,8 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.replication.state.systems import shard_number
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
-# Delay before a read is repeated after the voter list has changed. It gives the change time to reach all voters (about
-# 30 ms). Until then a voter may drop the request, if it does not know the request's system.
+# Delay before a read is repeated after the voter list has changed. The change takes about 30 ms to reach all voters.
+# Until then, a voter that does not know the request's system may drop the request.
 LIST_PROPAGATION_NS: Final = 100_000_000
 
 
@@ -104,7 +104,8 @@ class Coordinator:
     ) -> None:
         """Asks a majority to promise a ballot, and joins their states of the entry; see `Replica.prepare`.
 
-        If `ballot` is None, a ballot is taken only if this node or a voter has already promised one for the entry.
+        If `ballot` is None, this is a plain quorum read, unless this node or a voter has already promised a ballot for
+        the entry.
         """
         if ballot is not None or self._ballots.has_promised(key):
             ballot = self._ballots.first(key, ballot or NO_BALLOT, above)
@@ -125,8 +126,9 @@ class Coordinator:
     ) -> None:
         """Joins the states of an entry from enough voters for the level, and writes the result back to them.
 
-        If the key's type is empty, the key is a prefix, and all entries of the shard with that prefix are read. With
-        `ballot=NO_BALLOT` the read takes a ballot only if a voter has already promised a ballot for the entry.
+        If the key's type is empty, all entries of the shard with that key prefix are read. With a ballot, the read is a
+        Paxos prepare, and nothing is written back. With `NO_BALLOT` it starts as a plain read, and becomes a prepare if
+        a voter has already promised a ballot for the entry.
         """
         has_no_ballot = ballot == NO_BALLOT
         self._choice.track(key.system)
@@ -154,7 +156,7 @@ class Coordinator:
     def on_refused(self, peer: str, refused: quorum_wire.Refused) -> None:
         """Handles REFUSED: a voter has promised a higher ballot. A refused read is retried above that ballot.
 
-        In response to a read of a key prefix, the message is no refusal: it only carries the voter's wall clock.
+        Voters also use this message to report their wall clock when a key prefix is read. It then refuses nothing.
         """
         self._choice.answered(peer)
         self.writes.on_refused(peer, refused.number)
@@ -230,7 +232,7 @@ class Coordinator:
             self._follow_voters()
 
     def on_due(self, number: int, *, now_ns: int) -> None:
-        """Handles a request's timer: sends the request to all voters or again, and times out overdue calls."""
+        """Sends a slow request to all voters that have not responded, and times out its overdue calls."""
         read = self._reads.get(number)
         if read is None:
             self.writes.on_due(number, now_ns)
@@ -337,7 +339,7 @@ class Coordinator:
     # --- helpers
 
     def _follow_voters(self) -> None:
-        """Recounts and resends open requests if the voters, or whether this node counts toward quorum, changed."""
+        """Rechecks the open requests if the voters have changed, or this node has gained or lost its own vote."""
         if self._choice.have_voters_changed():
             self.writes.recount()
             for read in list(self._reads.values()):

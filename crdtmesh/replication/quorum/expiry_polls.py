@@ -28,9 +28,9 @@ from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.state.expiry import GRACE_MS, NEVER_DUE_MS, TAKEOVER_MS, Expiry
 
 POLL_INTERVAL_MS: Final = 2_000
-"""Minimum interval between polls of a shard: reads from all voters that precede the removal of expired entries.
+"""Minimum interval between polls of a shard. A poll reads from all voters before expired entries are removed.
 
-Polls are rationed because each lists the applied events, at about 20 bytes per replica id that wrote to the shard.
+Polls are rationed because each message lists the applied events, at about 20 bytes per replica id.
 """
 
 POLL_AGAIN_MS: Final = 10_000
@@ -72,7 +72,7 @@ class Poll(NamedTuple):
 
 
 class _Held:
-    """A shard's expired entries that wait for a poll: a read from all voters, in case one extended a lifetime."""
+    """A shard's expired entries that are kept until a poll of all voters shows that none has extended them."""
 
     __slots__ = ("confirmed_ms", "entries", "is_polled", "next_ms", "waits_ns")
 
@@ -150,9 +150,10 @@ class Polls:
             self._want_tick(held)
 
     def on_result(self, poll: Poll, error: str | None) -> None:
-        """Handles the end of a read from all voters. If all responded, releases the entries expired by every clock.
+        """Handles the end of a poll, which reads a shard from all voters before its expired entries are removed.
 
-        `error` is None if the poll got as many responses as there were voters at its start.
+        If all voters responded, the entries that have expired by every voter's clock may be removed. `error` is None if
+        the poll got as many responses as there were voters at its start.
         """
         held = self._held[poll.system, poll.shard]
         held.is_polled = False
@@ -229,9 +230,10 @@ class Polls:
         return wall_ms - max(0, distances[-1 if by_all else len(distances) // 2] - GRACE_MS)
 
     def _overdue_ms(self, system: str, held: _Held, wall_ms: int) -> int:
-        """Returns the time before which expired entries may be removed although not all voters have confirmed that.
+        """Returns a cutoff time: entries that expired before it may be removed without every voter's confirmation.
 
-        It is the voters' median clock minus `expiry_wait_ms_max`. Returns -1 until the shard has waited that long.
+        The cutoff is the voters' median clock minus `expiry_wait_ms_max`. It is -1 until the shard has waited that
+        long.
         """
         wait_ms = self._kernel.options.expiry_wait_ms_max
         if held.waits_ns is None or self._kernel.now_ns < held.waits_ns + wait_ms * _MS_NS:
@@ -245,8 +247,8 @@ class Polls:
     def _release(self, held: _Held, keys: list[EntryKey]) -> None:
         """Puts expired entries that may now be removed back into the expiry queue.
 
-        If a member has delayed the removal, all nodes release their entries at about the same time. So that they do not
-        all write the same removal, each node adds a delay that depends on its position among the voters.
+        After waiting for an unreachable voter or a slow clock, all nodes get here at about the same time. Each node
+        then adds a different delay, so that they do not all write the same removal.
         """
         expiry, voters = self._expiry, self._quorum.voters
         for key in keys:

@@ -35,7 +35,7 @@ from crdtmesh.replication.task_kinds import NEVER_NS, FlushStep, Timer
 FRESH_NS: Final = 2_000_000_000
 """How long a voter's answer to a renewal supports the lease, measured from when the request was sent.
 
-It is well below the 5 s that peers need at least to declare this node dead and take over its work.
+It is well below 5 s, the shortest time after which peers declare this node dead and take over its work.
 """
 
 RENEW_NS: Final = 500_000_000
@@ -123,15 +123,15 @@ class Lease:
     # --- commands
 
     def hold(self, *, is_held: bool, now_ns: int) -> None:
-        """Renews the lease for the next `WANTED_NS`, and beyond that while `is_held`."""
+        """Keeps renewing the lease for the next `WANTED_NS`, and after that for as long as `is_held` stays set."""
         self.want(now_ns)
         self._is_held = is_held
 
     def want(self, now_ns: int) -> None:
         """Renews the lease for the next `WANTED_NS`."""
         if not self._is_wanted(now_ns):
-            # Decide since when this node has lacked a majority. No renewals were sent while the lease was unused, so go
-            # by the links: if too few voters are linked, the majority was lost when the last link went down.
+            # No renewals were sent while the lease was unused, so the links must show since when a majority is missing.
+            # If too few voters are linked, assume that it was lost when the last link went down.
             linked = len(self.voters.intersection(self._kernel.outbox.peers)) + (self._kernel.node in self.voters)
             self._lost_ns = now_ns if linked >= self.majority else self._unlinked_ns
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
@@ -221,7 +221,11 @@ class Lease:
         return self._is_held or now_ns < self._wanted_until_ns
 
     def _own_vote(self) -> int:
-        """Returns 1 if this node counts toward quorum, is the only voter, or knows neither voters nor peers; else 0."""
+        """Returns this node's own contribution to a majority, 1 or 0.
+
+        It is 1 if the node counts toward quorum or is the only voter. It is also 1 if the node knows no voters and has
+        no peers.
+        """
         if self.voters:
             return int(self._recovery.counts(MESH_SYSTEM) or self.voters == {self._kernel.node})
         return int(not self._kernel.outbox)
@@ -301,10 +305,10 @@ class Lease:
             self._kernel.due.add(FlushStep.LEASE)
 
     def _may_be_asked(self, peer: str) -> bool:
-        """Returns whether catching up with a peer would prove anything.
+        """Returns whether a peer may be asked for its events, in order to catch up with it.
 
-        It does not for a voter that has not answered a recent lease renewal, because that voter may have restarted with
-        an empty disk.
+        A voter is asked only if it has answered a recent lease renewal. Otherwise it may have restarted with an empty
+        disk, and catching up with it would prove nothing.
         """
         asked_ns = self._answered.get(peer)
         return peer not in self.voters or (asked_ns is not None and self._kernel.now_ns < asked_ns + FRESH_NS)

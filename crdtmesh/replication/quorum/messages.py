@@ -68,8 +68,8 @@ CLAIMS_MAX: Final = 65_536
 def request_number(configuration_id: int, counter: int, *, has_no_ballot: bool = False) -> int:
     """Returns a request number made of the voter list's hash (`configuration_id`) and the low bits of a counter.
 
-    `has_no_ballot` marks a request that has no ballot, although other nodes may write its entry under a ballot. The
-    flag is part of the number so that older voters, which do not know it, still respond.
+    `has_no_ballot` asks a voter to refuse the request if it has promised any ballot for the entry. The flag is part of
+    the number so that older voters, which do not know it, still respond.
     """
     return (
         _HAS_CONFIGURATION_ID
@@ -171,7 +171,7 @@ class VoterStatus(enum.IntEnum):
 
 
 class Told(NamedTuple):
-    """Ends the response to a catch-up request (TELL). `marks` counts its earlier messages, to detect a loss."""
+    """The last message of a response to a catch-up request. `marks` counts the others, so that a loss is noticed."""
 
     number: int
     marks: int
@@ -181,8 +181,8 @@ class Told(NamedTuple):
 class Refused(NamedTuple):
     """Reports the higher ballot that a voter has promised.
 
-    In response to a read of a key prefix it is no refusal, and the ballot's counter carries the voter's wall clock
-    instead.
+    Voters also use this message to report their wall clock when a key prefix is read. The time is then in the ballot's
+    counter, and nothing is refused.
     """
 
     number: int

@@ -38,8 +38,8 @@ from crdtmesh.replication.updates import Updates
 # before a restart are ignored. The upper half of the range stays free for counting up.
 _RANDOM_BITS = 58
 
-# Recovery, voter handoff and lease count their request numbers up from one random number. The handoff and the lease
-# each flip one of these bits in it, so that their numbers do not collide.
+# `Recovery`, `VoterHandoff` and `Lease` number their requests from the same random number. The last two each flip one
+# bit in it, so that their responses can be told apart.
 _HANDOFF_BIT = 1 << 25
 _LEASE_BIT = 1 << 56
 
@@ -128,7 +128,7 @@ class Quorum:
         self.coordinator.prepare(ticket, key, ballot, above=above, timeout_ns=timeout_ns, now_ns=now_ns)
 
     def read(self, ticket: Hashable, key: EntryKey, *, level: Level, timeout_ns: int, now_ns: int) -> None:
-        """Reads at a level; see `Replica.read_at`."""
+        """Reads an entry from as many voters as a consistency level requires; see `Replica.read_at`."""
         if not level.is_local:
             self.follow()
             self.coordinator.read(ticket, key, level=level, timeout_ns=timeout_ns, now_ns=now_ns)
@@ -140,7 +140,7 @@ class Quorum:
     def read_range(
         self, ticket: Hashable, key: EntryKey, shard: int, *, level: Level, timeout_ns: int, now_ns: int
     ) -> None:
-        """Reads many entries of a shard at a level; see `Replica.read_range_at`."""
+        """Does a quorum read of a shard's entries with a key prefix; see `Replica.read_range_at`."""
         self.follow()
         self.coordinator.read(
             ticket, key, level=level, timeout_ns=timeout_ns, now_ns=now_ns, shows_value=False, shard=shard
@@ -270,7 +270,7 @@ class Quorum:
         self.coordinator.follow()
 
     def on_due(self, number: int) -> None:
-        """Handles a request's timer: sends the request to all voters or again, or times it out."""
+        """Sends a slow request to all voters that have not responded, or times it out."""
         self.coordinator.on_due(number, now_ns=self._kernel.now_ns)
         self._handoff.on_due(number)
 

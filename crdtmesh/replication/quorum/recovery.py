@@ -50,9 +50,9 @@ from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep
 from crdtmesh.replication.updates import Updates
 
-# How many times one process may put its name on the voter list in place of another disk that registered the same name.
-# Once is normally enough. The limit stops two running nodes that were given the same name by mistake from replacing
-# each other's registration forever.
+# Limit on how often this process replaces another disk's registration of its name on the voter list. Once is normally
+# enough. Without a limit, two nodes that were given the same name by mistake would replace each other's registration
+# forever.
 REGISTRATIONS_MAX: Final = 64
 
 # `Recovery` and `UnknownVoters` both send catch-up requests, and number them from the same random number. This bit is
@@ -70,9 +70,9 @@ class Recovery:
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
-        handoff_id: the hash of the voter list, set once this node has fetched the state of a majority in order to
-            remove a voter; otherwise 0. If this node is not on that list, the hash lets it answer the voters' catch-up
-            requests as if it were a caught-up voter.
+        handoff_id: the hash of the voter list under which this node fetched a majority's state in order to remove a
+            voter; otherwise 0. Under that list it answers catch-up requests like a caught-up voter, even if it is not
+            listed.
     """
 
     def __init__(
@@ -115,8 +115,8 @@ class Recovery:
         self._new: set[str] = set()
         # Whether this node has the events of a peer that had itself fetched the events of all voters.
         self._has_met_complete_peer = False
-        # If this node caught up by fetching the events of all voters, because none counted toward quorum: the hash of
-        # the voter list at that time. Otherwise 0.
+        # If no voter counts toward quorum, a node catches up by fetching the events of all voters. This is the hash of
+        # the voter list under which this node did so, or 0.
         self._complete_under_id = 0
         # The catch-up requests (TELL) that this node has deferred, by peer. A request waits until both nodes have the
         # same voter list and this node is able to respond.
@@ -159,7 +159,7 @@ class Recovery:
 
     @property
     def is_new_without_majority(self) -> bool:
-        """Whether this node has never counted toward quorum, and `expected_nodes` forbids a majority of one."""
+        """Whether this node is a first-time voter that cannot form a majority alone, because of `expected_nodes`."""
         return self._is_new and self._smallest_majority > 1
 
     @property
@@ -179,9 +179,9 @@ class Recovery:
     def awaited(self) -> frozenset[str]:
         """Peers that may belong to an existing mesh whose voter list has not arrived here.
 
-        A node that has never counted toward quorum waits for them, so that it does not form a second mesh. Peers that
-        have not responded are included if one of them is linked, if another peer is known to belong to such a mesh, or
-        if they could form a majority.
+        A node that has never counted toward quorum waits for them, so that it does not form a second mesh. The result
+        has the peers whose responses show such a mesh, and the linked peers that have not responded. Unlinked peers
+        that have not responded are added if the result is not empty, or if they could help to form a majority.
         """
         if not self._is_new or self._smallest_majority == 1:
             return frozenset()
@@ -192,7 +192,7 @@ class Recovery:
         return found - self._voters.non_voters()
 
     def begin_again(self) -> None:
-        """Restarts catch-up after this node was removed as a voter while it was away. It may lack confirmed writes."""
+        """Restarts the catch-up, because this node was removed as a voter while away and may lack confirmed writes."""
         self.follow()  # update the request's list id first; peers never respond under an outdated list
         if not self._registrations.is_listed:  # it was removed, so it will register as a first-time voter
             self._has_history, self._times_registered = False, 0
@@ -249,9 +249,9 @@ class Recovery:
     def _is_first(self, older: frozenset[str]) -> bool:
         """Returns whether the mesh is new, which means that no node has ever counted toward quorum.
 
-        `older` are the other voters that have not reported that they never counted, possibly because they crashed
-        permanently. They cannot have counted toward quorum if they are too few for a majority, and knew only voters
-        that are listed here.
+        `older` has the other voters that may have counted before: all except those that reported being new. Such a
+        voter may have crashed permanently. The mesh is still new if these voters are too few for a majority, and if
+        each of them knew only voters that are listed here.
         """
         if not older or not self._is_new or self._reached:
             return not older
@@ -415,9 +415,8 @@ class Recovery:
     def _meet(self) -> None:
         """Records that this node has all events of one other node, so that it may register as a voter.
 
-        Does nothing if the node is already registered and is catching up with several voters. Also does nothing if no
-        voter list is known and a single node may form a mesh, because both nodes are then starting for the first time
-        and wait for a voter list.
+        Does nothing if this node is already registered and still catching up. Also does nothing if no voter list is
+        known and one node alone may form a mesh. Both nodes are then starting for the first time, and wait for a list.
         """
         if (
             not self._has_met
@@ -446,9 +445,9 @@ class Recovery:
     def on_tell(self, peer: str, number: int) -> None:
         """Handles a peer's catch-up request (TELL) by listing the events applied here in each shard.
 
-        If the request names a voter list, this node also sends its promises. The response is then deferred until this
-        node has the same list, and either has caught up or is registered on that list. A first-time voter that has not
-        caught up sends only the end of a response (TOLD).
+        A request that names a voter list also asks for this node's Paxos promises. It is deferred until this node has
+        the same list, and has either caught up or registered on that list. A first-time voter that has not caught up
+        sends an empty response.
         """
         self._waiting.pop(peer, None)
         configuration_id, parts, status = quorum_wire.configuration_id_of(number), 0, quorum_wire.VoterStatus.COUNTED

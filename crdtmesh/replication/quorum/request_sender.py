@@ -20,14 +20,13 @@ class RequestSender:
     def confirm(self, peer: str, batch: Batch, *, is_refused: bool = False) -> None:
         """Asks a voter to confirm the events of a batch.
 
-        Writes under ballots are sent as ACCEPT. Writes that merely require that no ballot was promised are sent as
-        CONFIRM, which older voters understand too. After a refusal (`is_refused`) they are sent as ACCEPT, to learn
-        which entries the voter refuses.
+        Writes under ballots are sent as ACCEPT. Other writes are sent as CONFIRM, which older voters understand too. A
+        voter may refuse a CONFIRM if it has promised a ballot for one of the entries. With `is_refused` the batch is
+        then sent as ACCEPT, whose response names these entries.
         """
         batch.asked[peer] = None
-        # An urgent request makes the voter report missing events, which are then sent to it directly. If pushes are
-        # forwarded between neighbours, with or without a tree, every request is urgent, because waiting for the
-        # forwarded push would be slow.
+        # An urgent request makes the voter report missing events, which are then sent to it directly. If pushes travel
+        # from neighbour to neighbour, every request is urgent, because waiting for the push would be slow.
         is_urgent = batch.widen_ns is None or self._kernel.options.push_interval_ns > 0
         request = quorum_wire.Confirm(batch.shard.number, batch.number, is_urgent, batch.events, tuple(batch.claims))
         has_claims = batch.claims and (is_refused or not batch.has_no_ballot)

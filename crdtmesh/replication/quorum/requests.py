@@ -77,8 +77,8 @@ class Batch:
         again_ns: after `widen_ns`, when the request is next repeated to the voters that have not responded.
         claims: the distinct (entry, ballot) pairs under which the waiting calls wrote.
         refused: for each claim, the voters that have promised a higher ballot. This node may be among them.
-        patient_until_ns: the end of the wait for unreachable voters, whose responses could break a tie between
-            confirming and refusing voters.
+        patient_until_ns: until when unreachable voters may still decide a write that some voters have confirmed and
+            others have refused; see `unreachable`.
     """
 
     __slots__ = (
@@ -112,7 +112,7 @@ class Batch:
 
     @property
     def has_no_ballot(self) -> bool:
-        """Whether the batch's writes have no ballot, and require only that no voter has promised one for their entries.
+        """Whether the batch's writes have no ballot, but must be refused by a voter that has promised one.
 
         Voters of releases without ballots can confirm such a batch too.
         """

@@ -83,7 +83,7 @@ class Tokens:
         return made[1]
 
     def make_own(self, system: str, number: int) -> bytes:
-        """Returns a session token for only the events that this process created, small enough for an error message."""
+        """Returns a session token that names only this process's own events, so that it fits in an error message."""
         shard = self._systems.find(system, number)
         replica = None if shard is None else shard.table.find(self._systems.clock.replica_id)
         if shard is None or replica is None:
@@ -106,7 +106,9 @@ class Tokens:
         return writer.finish()
 
     def await_token(self, token: bytes, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
-        """Emits `Committed(ticket)` once the token's events are applied and on disk here, or `LevelTimeout`.
+        """Emits `Committed(ticket)` once a session token's events are applied and on disk here.
+
+        Otherwise `LevelTimeout` or `CommitFailed` follows.
 
         Raises:
             TokenInvalid: the token is malformed, or its version or shard count does not match this cluster.

@@ -78,7 +78,9 @@ class UnknownVoters:
         return frozenset(peer for peer, targets in self._responses.items() if self._is_voter(peer, targets))
 
     def was_new(self, peer: str) -> bool:
-        """Returns whether a peer has responded, and only voters that are listed here had written to its voter list.
+        """Returns whether a peer's response shows that it belonged to no other mesh.
+
+        That is so if only voters that are listed here had written to its voter list. Returns False without a response.
 
         Complexity: O(replica ids that the peer knew).
         """

@@ -55,7 +55,7 @@ class Voter:
         self._recovery = recovery
         self._queued: dict[Shard, dict[tuple[str, int], quorum_wire.Request]] = {}
         self._per_peer: dict[str, int] = {}
-        # For each peer, the id of the latest voter list that both this node and a request of that peer had.
+        # For each peer, the hash of the latest voter list that it is known to have shared with this node.
         self._shared_ids: dict[str, int] = {}
         # For each shard with queued requests, its revision when they were last checked.
         self._revisions: dict[Shard, int] = {}
@@ -133,7 +133,7 @@ class Voter:
         self._configuration_id = None
 
     def _drop_superseded(self, peer: str, request: quorum_wire.Request) -> None:
-        """Drops a peer's queued requests that name an outdated voter list, once `request` names this node's list.
+        """Drops a peer's queued requests under older voter lists, once the peer is seen to use this node's list.
 
         The peer has repeated them under the current list. They would never be answered, and would fill its queue.
         """
@@ -198,9 +198,10 @@ class Voter:
         self._kernel.send_body(peer, wire.Kind.REFUSED, body)
 
     def _may_confirm_removal(self, peer: str, confirm: quorum_wire.Confirm) -> bool:
-        """Returns False for the removal of a voter until this node has all events of the requesting peer.
+        """Returns whether a request may be confirmed now. Only the removal of a voter has to wait.
 
-        The first call starts fetching them (`voter_handoff`). Returns True for every other request.
+        It waits until this node has all events of the requesting peer, so that no write is lost with the removed voter.
+        The first call starts fetching them (`voter_handoff`).
         """
         is_removal = any(claim.name == REMOVAL_KEY[1:] for claim in confirm.claims)
         return not is_removal or self._handoff.has_all_of(peer, confirm.number)
@@ -229,9 +230,8 @@ class Voter:
     def _send_entry(self, peer: str, shard: Shard, read: quorum_wire.Read) -> None:
         """Sends the entry's events that the requester lacks, followed by the set of events applied here (HAS).
 
-        If the requester lacks events that were trimmed from the dot-to-entry index, it gets no response, because it is
-        unknown which entries these events touched. The requester's next round of anti-entropy transfers the whole
-        shard.
+        Sends nothing if the requester is so far behind that the shard no longer records which entries its missing
+        events touched. Anti-entropy then transfers the whole shard.
         """
         if not shard.reaches(read.applied):
             return

@@ -97,8 +97,8 @@ class VoterHandoff:
     def has_all_of(self, peer: str, request: int) -> bool:
         """Returns whether this node has caught up with a peer that asks it to confirm the removal of a voter.
 
-        The first call for a request starts a new catch-up, which also serves the peer's earlier requests. Otherwise
-        a request and its retry would restart the catch-up for each other forever.
+        The first call for a request starts a new catch-up. That catch-up also counts for the peer's earlier requests,
+        because otherwise a request and its retry would keep restarting it.
         """
         pull = self._pulls.get(peer)
         if pull is None or request not in pull.about:

@@ -41,7 +41,10 @@ class VoterSelection:
         self._tracked = {system: state for system, state in self._tracked.items() if system in systems}
 
     def have_voters_changed(self) -> bool:
-        """Returns True if a tracked system's voters, or this node's quorum status, changed since the last call."""
+        """Returns True if the voters of a tracked system have changed since the last call.
+
+        Also returns True if this node has started or stopped counting toward quorum.
+        """
         has_changed = False
         for system, before in self._tracked.items():
             now = self._voters.of(system), self._recovery.counts(system)
@@ -61,7 +64,10 @@ class VoterSelection:
     def peers(
         self, system: str, waiters: Sequence[Waiter], asked: dict[str, None], done: dict[str, None], *, is_wide: bool
     ) -> list[str]:
-        """Returns the additional voters that the waiters' levels need, or all remaining linked voters if `is_wide`."""
+        """Returns the linked voters to ask next, skipping those that were already asked or have responded.
+
+        They are as many as the waiting calls' consistency levels still need, or all of them if `is_wide` is set.
+        """
         voters = self._voters.of(system)
         new = [peer for peer in self._kernel.outbox.peers if peer in voters and peer not in asked and peer not in done]
         if is_wide or not new:

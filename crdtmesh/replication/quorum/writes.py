@@ -57,8 +57,8 @@ class QuorumWrites:
         self._ballots = ballots
         self._numbers = numbers
         self._sender = RequestSender(kernel)
-        # The batches that the next flush will send. Writes share a batch if they have the same key: their shard,
-        # whether they name ballots (claims), and whether these ballots are `NO_BALLOT`.
+        # The batches that the next flush will send. Writes share a batch if they agree in three things: their shard,
+        # whether they name ballots, and whether these ballots are `NO_BALLOT`.
         self._open: dict[tuple[Shard, bool, bool], Batch] = {}
         # The batches in flight, by request number.
         self._batches: dict[int, Batch] = {}
@@ -123,7 +123,7 @@ class QuorumWrites:
         self._complete_ready(batch)
 
     def on_refused(self, peer: str, number: int) -> None:
-        """Handles REFUSED for writes without a ballot: resends them as ACCEPT, whose response lists the refusals."""
+        """Handles a voter's refusal of writes without a ballot. Resends them as ACCEPT, to learn which it refuses."""
         batch = self._batches.get(number)
         if batch is not None and peer in batch.asked and batch.has_no_ballot:
             self._sender.confirm(peer, batch, is_refused=True)
@@ -198,7 +198,7 @@ class QuorumWrites:
         return bool(self._batches)
 
     def on_due(self, number: int, now_ns: int) -> None:
-        """Handles a batch's timer: sends its request to all voters or again, and times out overdue calls."""
+        """Sends a slow batch of writes to all voters that have not confirmed it, and times out its overdue calls."""
         batch = self._batches.get(number)
         if batch is not None:
             self._tick_batch(batch, now_ns)
@@ -221,8 +221,8 @@ class QuorumWrites:
         self._at(batch.due_ns, batch.number)
         self._ask(batch)
         if batch.is_own_done or self._kernel.is_settled:
-            # This also runs for a batch that is restarted under a new voter list, and checks this node's own promises
-            # again, because it may have promised a higher ballot meanwhile.
+            # A batch that is restarted under a new voter list is checked against this node's promises again, because
+            # the node may have promised a higher ballot meanwhile.
             self.own_committed(batch.number)
         else:
             self._kernel.wait(OwnCopy(batch.number))

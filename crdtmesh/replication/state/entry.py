@@ -59,7 +59,7 @@ class Entry:
         size_bytes: an upper estimate of the encoded size. It is measured again when it nears a limit.
         is_dirty: True if the entry changed since a checkpoint last wrote it.
         needs_hashing: True if the entry changed since it was last hashed for comparison with peers (`fingerprints`).
-        is_untouched: True if nothing was ever joined into the entry and it has no row on disk.
+        is_untouched: True if the entry was never written and has no row on disk, so that it can simply be dropped.
         is_over_soft_limit: True if the entry has passed the soft size limit and this was reported.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.

@@ -23,7 +23,7 @@ _PIECE_BYTES: Final = 12
 """Approximate bytes that each stored update (piece) of a Yjs document takes in addition to its content."""
 
 _ESTIMATED_BYTES_MAX: Final = 16 * 1024
-"""Size estimates up to this are used as they are, because such an entry is too small to need a worker thread anyway."""
+"""Size estimates up to this are not refined, because such an entry is too small to need a worker thread anyway."""
 
 _PARTS_MAX: Final = 64
 _PART_BYTES: Final = 16
@@ -33,9 +33,8 @@ _SCALARS: Final = frozenset({int, float, bool, str, bytes, type(None)})
 def length_of(view: EntryView) -> int:
     """Returns the approximate encoded size of an entry, for deciding whether to process it in a worker thread.
 
-    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. The CRDT
-    state itself is therefore inspected when that is cheap: for sets, Yjs documents, and states with few parts (a few
-    microseconds).
+    `size_bytes` grows with every update until a checkpoint measures the entry, so it can be far too high. This function
+    therefore inspects the CRDT state where that is cheap: for sets, Yjs documents, and states with few parts.
     """
     estimate = view.size_bytes
     if estimate <= _ESTIMATED_BYTES_MAX:

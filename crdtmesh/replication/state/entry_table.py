@@ -83,8 +83,8 @@ class EntryTable:
         # entries that were removed and then recreated in that time.
         self._dropped: dict[tuple[str, str], int] = {}
         self._returned: dict[tuple[str, str], Entry] = {}
-        # Cache for paged listings: the sorted keys of each type. The cache is valid while the count of removed entries
-        # (`_removals`) still has the value that is stored with it.
+        # Cache for paged listings: the sorted keys of each type, with the value of `_removals` at that time. Any
+        # removal invalidates it.
         self._orders: dict[str, tuple[int, list[bytes]]] = {}
         self._removals = 0
         # The highest version of any dropped entry. New entries start here, so a recreated entry reuses no version.
@@ -259,8 +259,8 @@ class EntryTable:
     def takes_row(self, name: tuple[str, str]) -> bool:
         """Returns True if an entry with this name may be added as an encoded row (`add_row`).
 
-        The name must be new. Also, no entry that was ever changed may have been dropped since the start: an added row
-        starts at version 1, which a dropped entry of the same name may have used for another state.
+        The name must be new. An added row starts at version 1, which a dropped entry of the same name may have used for
+        another state. Rows are therefore refused once this shard has dropped any entry that had changed.
         """
         return self._number_of(name) is None and name not in self._dropped and not self._version
 
@@ -387,7 +387,10 @@ class EntryTable:
         self._dropped, self._returned = {}, {}
 
     def sorted(self, prefix: str = "", after: tuple[str, str] = ("", "")) -> Iterator[Entry]:
-        """Yields the non-empty entries with a key prefix for reading only, ordered by key and type, after `after`."""
+        """Yields the non-empty entries with a key prefix, ordered by key and type. They must not be changed.
+
+        The listing starts after the key and type in `after`.
+        """
         for _, number in self.sorted_names(prefix, after):
             entry = self.peek(number)
             if entry is not None and not entry.is_bottom:
@@ -398,7 +401,8 @@ class EntryTable:
     ) -> Iterator[tuple[EntryName, int]]:
         """Yields the names and numbers of entries in order, restricted to the type `only` if given. Decodes no entries.
 
-        Complexity: O(entries yielded), plus merging in new names, or O(n log n) after an entry was dropped.
+        Complexity: O(entries yielded) if the cached order is current. New names are merged into it, and a dropped entry
+        forces a full sort.
         """
         types = [type_name for type_name in self._by_type if only in ("", type_name)]
         for name in merge(*[self._names_from(max(prefix, after[0]), type_name) for type_name in types]):

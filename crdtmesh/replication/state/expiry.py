@@ -123,7 +123,7 @@ class Expiry:
         self._due: dict[EntryKey, int] = {}
         self._queue: list[tuple[int, EntryKey]] = []
         self._queued: dict[EntryKey, int] = {}
-        # The monotonic time at which each entry of operation ids last changed.
+        # For each hidden entry that holds operation ids, the monotonic time of its last change.
         self._ids: dict[EntryKey, int] = {}
         self.wall_ms, self.now_ns = wall_ms, now_ns
         self.due_ms = NEVER_DUE_MS
@@ -179,9 +179,10 @@ class Expiry:
         self._refresh(EntryKey(companion.key.system, name, type_name), companion if is_expiry else None)
 
     def _refresh(self, key: EntryKey, companion: Entry | None = None) -> None:
-        """Records an entry's expiry time. Hides a deleted register, or else unhides the entry if the time changed.
+        """Rereads an entry's expiry time, and queues the entry for that time.
 
-        `companion` is the hidden entry that stores the expiry time. Passing it saves a lookup.
+        A register that is marked as deleted is hidden at once. Any other entry becomes visible again if its time has
+        changed. `companion` is the hidden entry that stores the time; passing it saves a lookup.
         """
         before_ms, expires_ms = self._due.pop(key, None), self._stated_ms(key, companion)
         is_gone = expires_ms == GONE_MS
@@ -219,10 +220,10 @@ class Expiry:
             self._reschedule()
 
     def _reschedule(self) -> None:
-        """After the wall clock was set back: unhides the entries that expired too early, and recomputes all due times.
+        """Corrects the schedule after the wall clock was set back, and unhides the entries that expired too early.
 
-        Entries that have really expired are queued again too, because their next removal attempt or poll may have been
-        scheduled while the clock was ahead.
+        Entries that have really expired are queued again too, because their removal may have been scheduled by the
+        wrong clock.
         """
         for key, expires_ms in list(self._due.items()):
             if expires_ms <= self.wall_ms:
@@ -256,7 +257,7 @@ class Expiry:
         return found
 
     def expiring_ms(self, key: EntryKey) -> int | None:
-        """Returns when a queued entry expires. None if it no longer expires, or was queued for its operation ids.
+        """Returns when a queued entry expires. None if it no longer expires, or if it only holds operation ids.
 
         Also drops the recorded expiry time of a register that no longer expires.
         """
@@ -267,12 +268,12 @@ class Expiry:
         return expires_ms
 
     def ids_rest_ms(self, key: EntryKey) -> int | None:
-        """Returns the remaining retention time of an entry of operation ids, or None for any other entry."""
+        """Returns how much longer the hidden entry with a key's operation ids is kept. None for any other entry."""
         since_ns = self._ids.get(key)
         return None if since_ns is None else OPERATION_ID_MS - (self.now_ns - since_ns) // 1_000_000
 
     def forget_ids(self, key: EntryKey) -> None:
-        """Stops tracking an entry of operation ids that was removed."""
+        """Stops tracking the hidden entry with a key's operation ids, because it was removed."""
         self._ids.pop(key, None)
 
     def has_all_expiry_events(self, key: EntryKey) -> bool:

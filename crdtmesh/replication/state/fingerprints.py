@@ -27,8 +27,8 @@ HASH_BYTES: Final = 16
 # entries at this limit remain, they are hashed on the event loop, because otherwise hashing might never finish.
 _ATTEMPTS_MAX: Final = 4
 
-# `hash_pending` limits its work by a number of entries. Every _ENTRY_BYTES bytes that it has to encode count as one
-# more entry, so a step of 512 entries takes about as long as one step of a checkpoint.
+# `hash_pending` hashes a limited number of entries per step. Encoding this many bytes counts as one more entry, so that
+# large entries do not make a step slow.
 _ENTRY_BYTES: Final = 512
 
 _NOTHING: Final = bytes(HASH_BYTES)
@@ -134,7 +134,10 @@ class Fingerprints:
         return True
 
     def _awaits_row(self, number: int) -> bool:
-        """Returns True if hashing an entry is deferred because it is large, and may offload its encoding."""
+        """Returns True if an entry is large and must be hashed later.
+
+        Asks a worker thread to encode the entry, unless that is in progress or was attempted too often.
+        """
         entry = None if self._entries.packed(number) is not None else self._entries.peek(number)
         row = self._awaited.pop(number, None)
         if entry is None or entry.row:

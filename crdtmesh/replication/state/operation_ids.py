@@ -62,7 +62,10 @@ class Answer(NamedTuple):
 NO_ANSWER: Final = Answer()
 
 PRUNE_EVERY: Final = 64
-"""Ids are pruned when their number is a multiple of this, or exceeds OPERATION_IDS_PER_KEY_MAX by at least this."""
+"""How often a key's old operation ids are removed. Doing so scans all its ids, which is too slow for every update.
+
+They are pruned when their number is a multiple of this, or exceeds OPERATION_IDS_PER_KEY_MAX by at least this.
+"""
 
 # Limit on the ids that one update removes. It keeps updates small when a healed partition merges many ids into one set.
 _REMOVED_AT_ONCE_MAX: Final = 256

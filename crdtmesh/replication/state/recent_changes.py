@@ -27,9 +27,9 @@ from crdtmesh.replication.state.entry_sizes import length_of, measure
 from crdtmesh.replication.state.events import AnyDelta, AnyType
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 
-# An entry's history is one copy of its store plus the deltas that followed. A new copy is taken after this many
-# changes, and only the previous copy is kept with it. A busy entry thus keeps its last 128 to 256 changes in each half
-# of the memory budget, and cannot crowd out the others.
+# An entry's history is a copy of its state plus the deltas that followed. After this many changes a new copy is taken,
+# and only the previous one is kept. A busy entry thus keeps 128 to 256 changes in each half of the memory budget, and
+# cannot crowd out the others.
 CHANGES_PER_COPY: Final = 128
 
 # Memory overhead of one change in addition to its payload: the delta, its context and store, and the tuple around them.

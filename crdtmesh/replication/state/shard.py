@@ -279,8 +279,8 @@ class Shard:
     ) -> tuple[list[Change], bool]:
         """Joins the states of entries that a peer sent to repair this replica.
 
-        `base` has dots that the sender knows and that are not live in these entries; the join removes them. The caller
-        must have checked that they are all applied here. `ready` has joins that a thread precomputed.
+        `base` has dots that the sender knows but does not hold in these entries, so the join removes their elements.
+        The caller must have checked that they are all applied here. `ready` has joins that a thread precomputed.
 
         Returns:
             The entries that changed, and whether the states contained any event that was not applied yet.
@@ -374,8 +374,8 @@ class Shard:
             offered: the dots that the sender knows, has applied and has trimmed from its index.
             states: the sender's entries that may differ from the local entries, or that have a dot which is unknown
                 here.
-            is_sent: returns True if an entry is in a hash bucket that differed, so that the sender sent the bucket. An
-                entry missing from `states` is then empty at the sender; otherwise it is equal on both sides.
+            is_sent: tells how to treat a local entry that is not in `states`. If it returns True, the sender would have
+                sent the entry, so the entry is empty there. If it returns False, the entry is equal on both sides.
             rows: further entries, still encoded. They must be new here, and the sender must have trimmed their dots.
 
         Returns:
@@ -429,8 +429,8 @@ class Shard:
     def _remove_late(self, late: CausalContext, present: set[Entry]) -> list[Change]:
         """Removes elements that arrived here during a shard transfer, but that the sender has already removed.
 
-        `late` has dots that the sender knows, and that arrived here after the bucket hashes were compared. If the
-        sender did not send their entry, its copy equals the local entry from before they arrived. The sender therefore
+        `late` has the dots that arrived here after the two sides compared their entries, and that the sender knows. If
+        the sender did not send their entry, its copy equals the local entry without these dots. The sender therefore
         knows these elements without holding them, which means that it has removed them.
         """
         owners = {number for first, last in late.intervals() for _, _, number in self.owners_within(first, last)}
@@ -503,7 +503,10 @@ class Shard:
     # --- queries
 
     def reaches(self, theirs: CausalContext) -> bool:
-        """Returns True if a peer that has applied `theirs` has all trimmed events, so it needs no shard transfer."""
+        """Returns True if a peer that has applied `theirs` can be repaired without transferring the whole shard.
+
+        That is so if it has all the old events that were dropped from the dot-to-entry index.
+        """
         return self.low.issubset(theirs)
 
     @property

@@ -19,8 +19,8 @@ from crdtmesh.crdts.core.dots import DOT_BITS
 from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
 from crdtmesh.replication.state.shard import Shard
 
-# When the index reaches its size or age limit, it is trimmed up to the oldest saved sample of the set of applied
-# events. This many samples are taken per limit, so each forced trim drops about an eighth of the index.
+# The applied events are sampled this many times within the size or age limit of the dot-to-entry index. At the limit,
+# the events of the oldest sample are dropped from the index, which is about an eighth of it.
 _SAMPLES = 8
 
 ShardName = tuple[str, int]
@@ -35,7 +35,7 @@ class _Sample(NamedTuple):
 
 
 class Trimmer:
-    """Trims each shard's dot-to-entry index of the events that all members (voters and linked peers) have applied.
+    """Drops events from each shard's dot-to-entry index once all voters and linked peers have applied them.
 
     Attributes:
         next_ns: when `tick` next has work to do.
@@ -83,10 +83,11 @@ class Trimmer:
         return any(self._seen.get(peer) and not events.isdisjoint(applied) for peer, applied in reports.items())
 
     def floor(self, shard: Shard) -> CausalContext:
-        """Returns the events that all members (voters and linked peers) have applied, up to each replica's first gap.
+        """Returns the events that may be dropped from a shard's index, because all members have applied them.
 
-        The result is empty until every member has reported what it has applied. Without members it is also empty,
-        unless this node is the sole voter and has had no peer. Also drops the reports of former members.
+        The members are the other voters and the linked peers. For each replica id, the result ends at the first gap. It
+        is empty until every member has reported. Without members it is also empty, unless this node is the sole voter
+        and has had no peer. Also drops the reports of former members.
         """
         members = self._members(shard.system)
         reports = self._reports.get((shard.system, shard.number), {})
@@ -110,7 +111,7 @@ class Trimmer:
     # --- trimming
 
     def tick(self, shards: Iterable[Shard], *, is_held: Callable[[Shard], bool], now_ns: int) -> list[Shard]:
-        """Trims old events from the indexes with at least `trim_runs_min` ranges, if `trim_interval_ns` has passed.
+        """Drops old events from the shards' dot-to-entry indexes, once per `trim_interval_ns`. Skips small indexes.
 
         Args:
             shards: all shards of the replica.

@@ -5,8 +5,8 @@ from typing import Final
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.systems import Systems
 
-# A turn on a missing key creates an empty entry (700 bytes), even if it only reads. After this many such entries, those
-# that were never written are dropped.
+# An actor's turn on a missing key creates an empty entry (700 bytes), even if it only reads. After this many such
+# entries, those that were never written are dropped.
 UNTOUCHED_MAX: Final = 1_024
 
 

@@ -91,7 +91,10 @@ class Auditor:
             self._asked.append((peer, shard, audit))
 
     def tick(self, peers: Sequence[str], shards: Iterable[Shard], *, now_ns: int) -> list[tuple[str, Shard, bytes]]:
-        """Starts comparing a shard with a peer if that is due. Once it is hashed, returns peer, shard and message."""
+        """Starts an audit if one is due, and hashes the next few entries of its shard.
+
+        Returns the peer, the shard and the AUDIT body to send once the shard is hashed. Until then the list is empty.
+        """
         if now_ns >= self.next_ns:
             self.next_ns = now_ns + self._options.audit_interval_ns
             self._mine = self._choice(peers, list(shards))
@@ -161,5 +164,5 @@ class Auditor:
 
 
 def buckets_digest(shard: Shard) -> bytes:
-    """Returns one hash of a shard's content, from its hashes of groups of entries (buckets), which must be current."""
+    """Returns one hash of all entries of a shard. `shard.fingerprints` must be up to date."""
     return hashlib.blake2b(pack_bucket_hashes(shard.fingerprints.sums), digest_size=DIGEST_BYTES).digest()

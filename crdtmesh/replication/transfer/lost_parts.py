@@ -37,9 +37,10 @@ class Compared(NamedTuple):
 
 
 def can_detect(shard: Shard, low: CausalContext) -> bool:
-    """Returns True if a transfer can tell lost elements from removed ones.
+    """Returns True if a shard transfer can tell elements lost to corruption from elements that an event removed.
 
-    That is so if this shard has applied all old events whose entries the sender no longer indexes (`low`).
+    That is so if this shard has applied all events in `low`. These are the old events for which the sender no longer
+    knows the entries.
     """
     return low.issubset(shard.applied)
 

@@ -102,8 +102,7 @@ class Staging:
         self.is_compared = False
         self.wanted: tuple[int, ...] = ()
         self._chunks: list[_Chunk] = []
-        # The buckets (groups of entries) that have arrived completely, each with the hash that the sender offered for
-        # it.
+        # The hash buckets whose entries have all arrived, each with the hash that the sender offered.
         self._done: dict[int, int] = {}
         # The requested buckets that are not complete yet.
         self._awaited: set[int] = set()
@@ -114,11 +113,11 @@ class Staging:
         self._bucket_hashes = sums
 
     def resume(self, earlier: "Staging") -> None:
-        """Reuses the chunks of an interrupted transfer if their buckets still have the same hashes in the new offer.
+        """Reuses the chunks of an interrupted transfer whose entries have not changed at the sender.
 
-        A bucket (a group of entries that is hashed together) may span several chunks, and is complete only with all of
-        them. Dropping a chunk therefore also drops every chunk that shares a bucket with it. If the sender runs an
-        earlier release, nearly all adjacent chunks share a bucket.
+        Entries are compared in hash buckets. A bucket may span several chunks, and is complete only with all of them.
+        Dropping a chunk therefore also drops every chunk that shares a bucket with it. If the sender runs an earlier
+        release, nearly all adjacent chunks share a bucket.
         """
         chunks = [chunk for chunk in earlier._chunks if chunk.stage.buckets]
         holding: dict[int, list[int]] = {}
@@ -237,7 +236,10 @@ class Stagings:
                 staging.peer = None
 
     def on_fragment(self, peer: str, now_ns: int) -> None:
-        """Counts a message fragment from a peer as progress, because a large chunk can take longer than the timeout."""
+        """Counts a fragment of a peer's message as progress of its shard transfers.
+
+        Otherwise a transfer could time out while one large chunk is still arriving.
+        """
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.progress_ns = now_ns
@@ -351,12 +353,12 @@ def take_over(
 def _split_rows(
     shard: Shard, takeover: shard_wire.Takeover, rows: Sequence[bytes], states: Mapping[EntryName, EntryState]
 ) -> tuple[dict[EntryName, bytes], dict[EntryName, EntryState]]:
-    """Splits entries received in disk format (rows) into those to store still encoded (packed) and those to join.
+    """Splits the encoded entries (rows) of a shard transfer into those to store as they are and those to join.
 
-    A row can be added packed only if its entry is entirely new: no local entry has its name, and none of its dots is
-    known. Rarely, this node already knows a dot that the sender no longer indexes (`takeover.low`). That dot could
-    belong to any entry, so all rows are then joined. Hidden bookkeeping entries are always decoded, because `expiry`
-    needs them. If an entry arrives both as a row and as a state, the state is newer.
+    A row is stored as it is only if its entry is entirely new here, both by name and by dots. The rows' dots are all in
+    `takeover.low`. If this node knows any dot of that set, all rows are joined, because the dot could belong to any of
+    them. Hidden entries are always decoded, because `expiry` needs them. A row is skipped if `states` has the same
+    entry, because that state is newer.
     """
     is_new = shard.known.isdisjoint(takeover.low)
     cold: dict[EntryName, bytes] = {}

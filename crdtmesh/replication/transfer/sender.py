@@ -43,9 +43,9 @@ HASHED_PER_STEP: Final = 512
 # Estimated overhead of one encoded entry in a message.
 _ROW_BYTES: Final = 8
 
-# The last chunk must carry all entries that changed during the transfer. If they do not fit, they are sent in ordinary
-# chunks, and the check is repeated for newer changes. After this many repetitions the last chunk may have any size, so
-# that the transfer of a busy shard ends.
+# Limit on the attempts to fit the entries that changed during a transfer into its last chunk. If they do not fit, they
+# are sent in ordinary chunks, and the next attempt takes the newer changes. At the limit the last chunk may have any
+# size, so that the transfer of a busy shard ends.
 _TAILS_MAX: Final = 8
 
 
@@ -102,7 +102,10 @@ class OutgoingTransfer(RepairSession):
         self._tails = 0
 
     def offer(self) -> bytes | None:
-        """Returns the transfer's first message (OFFER), or None while the shard is being hashed. Call it again then."""
+        """Returns the transfer's first message (OFFER).
+
+        Returns None while the shard is still being hashed. Each call hashes a few more entries.
+        """
         shard = self.shard
         if not shard.fingerprints.hash_pending(HASHED_PER_STEP):
             return None
@@ -213,7 +216,7 @@ class OutgoingTransfer(RepairSession):
         return super()._cost(number, is_exact=is_exact) if row is None else len(row) + _ROW_BYTES
 
     def _changed(self) -> list[int]:
-        """Returns the entries that changed since the last check, found by the dots seen or applied since then."""
+        """Returns the entries that changed since the offer or the last such check, so that they are sent again."""
         shard = self.shard
         runs = [*shard.known.difference(self._known).intervals(), *shard.applied.difference(self._applied).intervals()]
         owners = (number for first, last in runs for _, _, number in shard.owners_within(first, last))

@@ -52,7 +52,7 @@ class MapDifference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DocumentDifference:
-    """A Yjs document before and after edits. `WatchEvent.new` holds the edits as a Yjs update."""
+    """A watched Yjs document before and after edits. `WatchEvent.new` holds the edits as a Yjs update."""
 
     old: "ShownDocument | None"
     new: "ShownDocument"

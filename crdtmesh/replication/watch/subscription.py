@@ -161,7 +161,9 @@ WatchEnd = Literal["limit_reached", "storage_failed"]
 
 
 class Watch:
-    """One client's (the reader's) subscription to the changes of entries. Only `Watches` changes it, except `own`.
+    """One subscription to the changes of entries. Its client is called the reader.
+
+    Only `Watches` changes its attributes, except for `own`.
 
     Attributes:
         number: identifies the watch within this process.
@@ -247,7 +249,10 @@ class Watch:
 
     @property
     def due_ns(self) -> int:
-        """When the next batch may be built: at once for a snapshot, or for changes that did not fit the last batch."""
+        """When the next batch may be built.
+
+        The watch's interval does not apply during a snapshot, or to changes that did not fit in the last batch.
+        """
         return self._free_ns if self.is_complete and not self._is_truncated else 0
 
     def mark(self, key: EntryKey, now_ns: int, *, is_expired: bool = False) -> None:
@@ -299,7 +304,10 @@ class Watch:
             self.held_bytes -= dropped.size_bytes
 
     def rewind(self, seq: int) -> bool:
-        """Makes the queue start after batch `seq`. Returns False if `seq` is unknown or a later batch was discarded."""
+        """Prepares to deliver the batches after `seq`, the last batch that a reconnecting reader received.
+
+        Returns False if `seq` is unknown, or if a later batch is no longer retained.
+        """
         last = self._seq if self.committing is None else self.committing.seq - 1
         first = self.kept[0].seq if self.kept else self.queue[0].seq if self.queue else last + 1
         if not first - 1 <= seq <= last:

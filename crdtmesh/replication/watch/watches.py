@@ -210,7 +210,7 @@ class Watches:
                     self._activate(watch)
 
     def tick(self, *, now_ns: int) -> list[WatchTicket]:
-        """Builds the batches of changes that are due, and returns the tickets of those that must wait for the disk.
+        """Builds the batches of changes that are due. Returns an id (ticket) for each that must wait for the disk.
 
         The caller passes each ticket to `committed` once all changes so far are on disk. Also drops the watches whose
         readers have been disconnected for `parked_ns_max`.
