@@ -117,7 +117,10 @@ class Announcements:
             self._entries[node] = entry
 
     def start_of(self, node: str) -> str | None:
-        """Returns the start id (new at each restart, in hex) with which a node announced its actors, or None."""
+        """Returns the start id in a node's announcement, in hex; None if the node has announced nothing.
+
+        A node has a new start id after each restart, so the id shows whether the announcement is from its current run.
+        """
         entry = self._entries.get(node)
         return None if entry is None else entry.start
 
@@ -198,7 +201,10 @@ class Announcements:
         ]
 
     def actors(self, own: Offers) -> list[tuple[ActorOffer, list[str]]]:
-        """Returns each actor that has a host on a live node, with those nodes' names. `own` has this node's actors."""
+        """Returns each actor that has a host on a live node, with the names of the nodes that host it.
+
+        `own` lists the actors that this node hosts.
+        """
         found: dict[ActorAddress, tuple[ActorOffer, list[str]]] = {}
         for node, offers in sorted({**self.offers(), self._node: own}.items()):
             for offer in offers:

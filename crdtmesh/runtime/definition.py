@@ -58,8 +58,8 @@ Only its change to the state is used, and a failure is not reported to any calle
 RESOLVE_ACTION: Final = "resolve"
 """The action that merges concurrent writes of an opaque state.
 
-It is called once for each concurrent value that lost, with that value as its argument and the winning value as its
-state. The state that it returns is stored. It is not called for a value that lost to a higher ballot;
+It is called once for each concurrent value that lost. Its argument is the losing value, and its state is the winning
+value. The state that it returns is stored. It is not called for a value that lost to a higher ballot;
 `state.opaque_state.undecided` says why.
 """
 
@@ -93,8 +93,8 @@ CHANNELS_MAX: Final = 256
 # The most timers and cron schedules that an actor may declare. Each timer costs memory for every instance of the actor
 # that has been active.
 TIMERS_MAX: Final = 64
-# The most names in each of the two lists of a projection's handler (its routes and its events). Both lists are stored
-# in one value, and take at most 2 MiB of its 3 MiB.
+# A projection's handler stores two lists of names: the actions that it follows, and the event classes that it takes.
+# This limits the length of each list. Together they then take at most 2 MiB, and fit into one stored value (3 MiB).
 HANDLER_NAMES_MAX: Final = 4_096
 
 
@@ -132,16 +132,18 @@ class Channel(NamedTuple):
 
 
 class Follow(NamedTuple):
-    """A projection's declaration that it consumes the events of a source: an actor, or all instances of a template.
+    """Declares that an actor, a *projection*, consumes the events of a source.
+
+    The source is one actor, or all instances of a template.
 
     Attributes:
         action: the projection's action that receives the events.
         source: name of the actor or template.
         from_start: the projection also receives the events that are already stored, not only future events.
-        routes: pairs of (action of the source, action of the projection), used instead of `action`. If there are any,
-            events from source actions that are not listed are skipped.
+        routes: pairs of (action of the source, action of the projection). If there are any, they replace `action`, and
+            the events of all other actions of the source are skipped.
         since_ms: with `from_start`, events before this time are left out.
-        track: the stable name under which the offsets are stored, so that they survive a renaming of the action
+        track: the name under which the projection's offsets are stored. It stays the same if the action is renamed
             (`durable.projection_tracks`). Empty until the node assigns it.
     """
 
@@ -153,7 +155,10 @@ class Follow(NamedTuple):
     track: str = ""
 
     def action_for(self, called: str) -> str:
-        """Returns the action that handles the events from the followed actor's action `called`; "" to skip them."""
+        """Returns the projection's action for an event, or "" if the projection skips the event.
+
+        `called` is the action of the source actor that produced the event.
+        """
         return dict(self.routes).get(called, "") if self.routes else self.action
 
 
@@ -187,8 +192,8 @@ class ActorDefinition:
         channels: its subscriptions.
         timers: (action, period in milliseconds).
         crons: (action, times) of its cron schedules. Each occurrence runs once in the whole mesh.
-        is_eager: it is activated, or for a stateless actor its timers start, at registration instead of at its first
-            call.
+        is_eager: it is activated at registration, instead of at its first call. If it is stateless, only its timers
+            start then.
         is_available: another node may serve the opaque state while the actor's owner is unreachable. Both nodes may
             then write. The later value wins, and the other value is saved for inspection.
         in_order: actions that receive durable messages one at a time, in publishing order.
@@ -256,7 +261,7 @@ class ActorDefinition:
 
     @property
     def records_calls(self) -> bool:
-        """Whether a call that changes the state but emits no event is itself recorded in the actor's event history."""
+        """Whether the actor's history records the call itself, if a turn changes the state and emits no event."""
         return self.history_ms > 0 and not self.records_states
 
     @property
@@ -299,7 +304,7 @@ class ActorDefinition:
 
     @property
     def answers_reads(self) -> bool:
-        """Whether the actor declares a read action such as `get`. The node then answers no such action itself."""
+        """Whether the actor declares a read action such as `get`, which turns off the built-in reads of the node."""
         return not READ_ACTIONS.isdisjoint(self.actions)
 
 
@@ -394,7 +399,10 @@ def _check_follows(definition: ActorDefinition) -> None:
 
 
 def _check_stored_names(definition: ActorDefinition, names: list[str]) -> None:
-    """Checks the names that a projection's handler will store, because the later write cannot refuse the actor."""
+    """Checks the number and size of the action and event names that are stored for a projection's handler.
+
+    They are written only after the registration, when it is too late to refuse the actor.
+    """
     if len(names) > HANDLER_NAMES_MAX:
         raise RegistrationRefused(
             f"actor {definition.address}: at most {HANDLER_NAMES_MAX} names of actions or events for one handler "

@@ -28,8 +28,9 @@ the numbers of `crdtmesh.v1.ErrorCode` and `crdtmesh.v1.Outcome`, so the API ser
 | peer_lost | not_applied or unknown | the actor moved to another node during the call, or its node became unreachable |
 | storage_failed | not_applied or unknown | the node is read-only, or its disk failed during the call |
 
-If a pipe or forward fails, the outcome is `unknown` whatever the code, because the first turn has taken effect. The
-following three codes are normally `not_applied`. They are `unknown` after a failed pipe or forward, and in these cases:
+A turn may pass its call on to another actor, by a *pipe* or *forward*. If that second call fails, the outcome is
+`unknown` whatever the code, because the first turn has taken effect. The following three codes are normally
+`not_applied`. They are `unknown` after a failed pipe or forward, and in these cases:
 
 - `handler_error`: a job was cancelled or dropped, or the API server could not convert the action's result. If the
   action itself fails, its turn is rolled back.

@@ -18,11 +18,11 @@ class PeerRejected(NamedTuple):
 
 
 class StateConflict(NamedTuple):
-    """Two nodes wrote an opaque state concurrently. One value won, and the others (losing siblings) were saved.
+    """Nodes wrote an actor's opaque state concurrently. One value won, and the others were saved for inspection.
 
     Attributes:
         actor: the actor that owns the state.
-        losers: the number of saved siblings.
+        losers: the number of values that lost.
     """
 
     actor: ActorAddress

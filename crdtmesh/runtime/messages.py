@@ -53,7 +53,8 @@ STATE_REPEATED: Final = "repeated"
 """The outcomes of a state update (`Runtime.update`). Its reply carries one of these strings in place of a type URL.
 
 `STATE_REPEATED` means that a linearizable register had already applied the update's operation id. It is also the reply
-to a retried call whose original result was too large to store, or came from a pipe or forward.
+to a retried call whose original result was not stored. That happens if the result was too large, or if the actor passed
+the call on to another actor.
 """
 
 
@@ -73,16 +74,17 @@ A payload selects another request about these calls; see `durable.call_commands`
 """
 
 CONFIRM: Final = "\x1fconfirm"
-"""The internal command that asks the node that runs an actor to have a majority confirm the actor's state.
+"""The internal command that requests a majority's confirmation of an actor's state.
 
-That node uses the ballot of the running activation, which a new ballot would preempt. The reply is the state's value.
+It is sent to the node that runs the actor, because that node already holds a ballot. Any other node would need a new
+ballot, and would preempt the actor. The reply is the state's value.
 """
 
 SUBSCRIBED: Final = "\x1fsubscribed"
 """The internal command that asks a node to reply once it has stored an actor's subscription on disk.
 
-The topic is sent in the type URL field. For spawned instances that field is empty, and the payload lists each
-subscription as [system, name, parent, topic].
+The topic is sent in the call's type URL field. If the command is about spawned instances, that field is empty, and the
+payload lists each subscription as [system, name, parent, topic].
 """
 
 COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
@@ -90,14 +92,14 @@ COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM
 
 
 class TaskGuard(NamedTuple):
-    """Accompanies a durable call or message (a *task*), so that the target's opaque state applies it exactly once.
+    """The data by which an actor with an opaque state applies a durable call or message (a *task*) exactly once.
 
     A guard is never sent to another node. See `turns.task_pins`.
 
     Attributes:
         pin: a hash of the task's key. It is stored in the state to record that the task was applied.
         is_open: returns whether the task is still stored at this node, that is, neither completed nor cancelled.
-        is_only_task: returns whether the target actor has no other task that is due.
+        is_only_task: returns whether this is the only task that is due for the target actor.
     """
 
     pin: bytes
@@ -159,7 +161,7 @@ class CallFailure(NamedTuple):
 
 
 class TurnEffects(NamedTuple):
-    """A turn's result if it has more than CRDT operations: a new opaque state, further calls, or history events.
+    """What a turn did, if that was more than CRDT operations: a new opaque state, further calls, or history events.
 
     Attributes:
         operations: the turn's operations on a replicated state.
@@ -167,7 +169,7 @@ class TurnEffects(NamedTuple):
         workflow: the further calls and the broadcast that the turn requested, or None.
         is_checkpoint: the turn asks that the state be on disk before the reply, which is always the case anyway.
         events: the events that the turn emitted, for the history of its actor.
-        beginning: a base snapshot: the state after some event. The history is then truncated up to that event.
+        beginning: the actor's state after an earlier event of its history. It replaces the events up to that event.
     """
 
     operations: Sequence[Operation] | InvalidOperation = ()
@@ -221,7 +223,8 @@ class StateUpdate(NamedTuple):
 
     The update has one of three forms:
 
-    - The whole `value`, with `is_whole` set. A large state has a `copy` instead, which a worker thread can read.
+    - The whole `value`, with `is_whole` set. For a large state, `copy` is set instead of `value`, so that a worker
+      thread can compute the value.
     - The elements that other writers have `added` to a set and `removed` from it.
     - An `opaque` state.
     """

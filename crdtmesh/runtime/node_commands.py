@@ -133,7 +133,7 @@ class Commands:
         self._lifecycle.settle_drained(now_ns=now_ns)
 
     def restore(self, caller: Caller, call_id: int, actor: ActorAddress, revision: int, *, now_ns: int) -> None:
-        """Resets an actor's state to a saved revision, on the node that runs it, after the calls in its mailbox."""
+        """Resets an actor's state to a saved revision. The request is routed and queued like a call of the actor."""
         turn = self._router.admit(caller, (call_id, actor, RESTORE, "", b"", 0, None), now_ns=now_ns)
         if turn is None:
             return
@@ -149,7 +149,7 @@ class Commands:
         self._workflows.call(actor, RESTORE, "", str(revision).encode(), extra, now_ns=now_ns, done=finished)
 
     def _confirm_here(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
-        """Has a majority confirm an actor's opaque state, because a reader on another node has asked for that.
+        """Asks a majority to confirm an actor's opaque state, on behalf of a reader on another node.
 
         The request is queued as an empty update, after the calls that are already in the actor's mailbox.
         """

@@ -4,8 +4,8 @@ from dataclasses import dataclass, fields
 from typing import Final
 
 # The most actor definitions that a node stores. Each takes about 1 kB, so 100 MB in all. A definition is kept after its
-# host has left, so that a call can fail with `no_host` instead of `unknown_actor`. At the limit, these definitions are
-# dropped first.
+# host has left, so that a call can fail with `no_host` instead of `unknown_actor`. At the limit, the definitions
+# without a host are dropped.
 DEFINITIONS_MAX: Final = 100_000
 
 
@@ -32,9 +32,9 @@ class RuntimeOptions:
             restarted. A small value discards work whose caller has stopped waiting. With a large value, a handler that
             cannot be stopped blocks its actor for longer.
         definitions_max: actor definitions that this node's hosts may register.
-        activations_max: actors in memory at once. At the limit, the idle actors that are closest to their idle timeout
-            are evicted; if none is found, a call to an inactive actor is refused. An idle actor takes about 1 kB in the
-            node, so 250 MB in all, plus memory in its host.
+        activations_max: actors in memory at once. At the limit, the idle actor that is closest to its idle timeout is
+            evicted. If no idle actor is found, a call to an inactive actor is refused. An idle actor takes about 1 kB
+            in the node, so 250 MB in all, plus memory in its host.
         awaits_host: the node is starting a host of its own, so calls to unknown actors wait until it connects.
         type_rules: (actor name pattern, data type) pairs that set the state type of actors; see `registry.type_rules`.
     """

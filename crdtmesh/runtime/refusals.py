@@ -27,7 +27,7 @@ _FINAL: Final = "\x1e"
 
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
-"""The machine-readable error for an update that takes more from a bounded counter than this node's share of it."""
+"""The machine-readable error for an update that exceeds this node's share (its *rights*) of a bounded counter."""
 
 
 def with_refusal(message: str, refusal: str) -> str:

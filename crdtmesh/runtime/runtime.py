@@ -152,7 +152,8 @@ class Runtime:
             host: the id that the API server has assigned to the host.
             definitions: the actors that the host can run.
             keeps_state: whether the host caches states. Only the value from its first connection is used.
-            is_reader: the host only consumes messages, so it cannot be the host that this node has started.
+            is_reader: the host only consumes messages. It does not end the wait for the node's own host
+                (`awaits_host`).
 
         Raises:
             RegistrationRefused: a definition is invalid, or there are too many. None was registered.
@@ -194,10 +195,11 @@ class Runtime:
             self.publishing.host_answered(record, answers, failures)
 
     def large_update(self, answer: tuple[int, str, bytes, Operations]) -> Update | None:
-        """Prepares and returns the update in a host's result if it is so large that a thread must compute it.
+        """Returns the state update in a host's result, if it is so large that a worker thread must compute it.
 
-        Returns None for any other update, and if the turn is unknown, has to wait, or requests effects that are
-        refused. The turn's result and outbox calls may be recorded in either case; see `Results.large_update`.
+        Returns None for a smaller update. Also returns None if the turn is unknown, must wait before it publishes a
+        message, or requests effects that are refused. As a side effect, the turn's result and outbox calls may be
+        recorded on the turn; see `Results.large_update`.
         """
         turn = self._kernel.live.get(answer[0])
         if turn is None or self.publishing.has_to_wait(answer[3]):
@@ -248,7 +250,11 @@ class Runtime:
         return {} if record is None else {actor: self._hosts.definition(actor) for actor in record.definitions}
 
     def _declare_reverted(self, before: Mapping[ActorAddress, ActorDefinition | None]) -> None:
-        """Updates the subscriptions and projections of actors that have reverted to a remaining host's definition."""
+        """Updates the subscriptions and projections of the actors whose definition changed when a host left.
+
+        Such an actor reverts to the definition of a remaining host. `before` has the definitions from before the
+        change.
+        """
         now = [self._hosts.definition(actor) for actor in before if self._hosts.has_host(actor)]
         if reverted := [each for each in now if each is not None and each != before[each.address]]:
             self._channels.declared(reverted)
@@ -266,7 +272,7 @@ class Runtime:
         return subscriptions
 
     def forget(self, actor: ActorAddress) -> bool:
-        """Deletes an actor's subscriptions and the record of which template it was spawned from, but not its state.
+        """Deletes an actor's subscriptions, and the record of which template it was spawned from. Its state stays.
 
         The messages that wait for the actor are dropped. A deleted instance's idle activations, timers and declared
         cron schedules end too.
@@ -464,8 +470,8 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
-            # A linearizable register in the internal system `_mesh` may have an activation (which holds its ballot),
-            # and that must learn of this write below.
+            # Continue only for registers. Even in the internal system `_mesh`, a register may have an activation that
+            # holds its ballot, and that activation must learn of this write.
             if key.type_name != OPAQUE_TYPE:
                 return
         if (activation := self._lifecycle.by_key.get(key)) is not None:
@@ -478,7 +484,7 @@ class Runtime:
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
 
     def _forgotten(self, key: EntryKey) -> None:
-        """If `key` is the record of a spawned actor that has been deleted, ends its timers and idle activations."""
+        """If a change of `key` means that a spawned instance was deleted, ends its timers and passivates it if idle."""
         if (gone := self.instances.forgotten(key)) is None:
             return
         for address in self._lifecycle.active_instances(*gone):
@@ -590,10 +596,10 @@ class Runtime:
         self._kernel.name_of = lambda turn: name_of(cause_of(turn))
 
     def await_rights(self, counters: Iterable[EntryKey]) -> None:
-        """Sets the bounded counters of which this node held a share (*rights*) before it restarted.
+        """Sets the bounded counters whose rights this node must reclaim after a restart.
 
-        Until the node has reclaimed these rights, updates that need them wait, and so do calls to the actors whose
-        state is such a counter. Pass an empty collection to end the wait.
+        *Rights* are a node's share of a counter. Updates that need these rights wait until they are reclaimed. Calls to
+        an actor whose state is such a counter wait too. Pass an empty collection to end the wait.
         """
         self._kernel.awaited_rights = frozenset(counters)
         self._router.hurry(now_ns=self._kernel.now_ns)
@@ -616,10 +622,10 @@ class Runtime:
         """Whether the runtime is shutting down, and all replies have been collected for sending."""
         return self._router.is_draining and not self._replies.are_awaited
 
-    # --- verbs
+    # --- steps of the engine's loop
 
     def seal(self) -> None:
-        """Starts the work that finished turns have requested, and has all writes that they could have seen committed.
+        """Starts the work that finished turns have requested, and requests a commit of the writes that they saw.
 
         The replies of these turns are sent once that commit has completed.
         """
@@ -636,9 +642,8 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
-        # Run `_workflows` again, which also handles the replies to the node's own calls, because a call that the
-        # scheduler or the jobs have just started may have ended at once. `take_outgoing` would otherwise drop the reply
-        # to that call.
+        # A call that the scheduler or the jobs have just started may have ended at once. Run `_workflows` again to
+        # handle its reply, which `take_outgoing` would otherwise drop.
         self._workflows.run(now_ns=self._kernel.now_ns)
 
     def tick(self, *, now_ns: int, wall_ms: int) -> None:

@@ -1,6 +1,6 @@
 """Counts of durable work, for gauges, warnings and the web UI.
 
-Every node stores all durable work, so each node reports the whole mesh as far as its replica is up to date.
+Every node stores all durable work, so each node's counts cover the whole mesh. They lag if its replica does.
 """
 
 from typing import NamedTuple

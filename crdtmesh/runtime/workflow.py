@@ -1,4 +1,4 @@
-"""Workflow values: the side effects, broadcast and route that a turn can request.
+"""The further calls that a turn can request: one-way calls, a message to a topic, and passing its call on.
 
 The wire adapters decode them from a host's result, and `messaging.workflow_runner` executes them.
 """
@@ -55,7 +55,7 @@ class Broadcast(NamedTuple):
 
 
 class RouteKind(enum.Enum):
-    """Says which payload a turn passes on when it hands its call over to another actor."""
+    """Which payload the next actor gets when a turn passes its call on."""
 
     PIPE = enum.auto()
     """The next actor gets this actor's result as its argument."""

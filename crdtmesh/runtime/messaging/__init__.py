@@ -1,7 +1,8 @@
-"""Workflows (a turn's side effects, broadcast, and pipe or forward, as in Spawn), and publish/subscribe.
+"""Publish/subscribe, and the further calls that a turn requests.
 
-A workflow starts only after its turn has committed. A plain (non-durable) message is delivered at most once. A durable
-message is stored for each consumer group and delivered at least once, as in NATS JetStream.
+As in Spawn, a turn may return a *workflow*: one-way calls, a message to a topic, and a call to another actor that
+replies in its place. A workflow starts only after its turn has committed. A plain (non-durable) message is delivered at
+most once. A durable message is stored for each consumer group and delivered at least once, as in NATS JetStream.
 
 Read `workflow_runner` first. `channels` has the subscriptions of actors, and `subscribers` those of clients.
 `publishing` makes sure that a durable message reaches all earlier subscriptions, `message_blocks` is the stored format

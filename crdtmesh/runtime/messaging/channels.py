@@ -8,10 +8,10 @@
 
 A node *offers* an actor if it has a host for that actor.
 
-A backlog is stored under the name of the subscribing action. If a release renames that action, the subscription is
-replaced and its former name is recorded, so that `current_action` can direct the old backlog to the new action.
-Actions that were declared together for one topic are recorded as *siblings*. Each sibling has its own copy of every
-message, so the backlog of a removed action is never directed to a sibling.
+A subscriber's waiting messages, its *backlog*, are stored under the name of the subscribing action. If a deployment
+renames that action, the subscription is replaced and the former name is recorded. `current_action` can then direct the
+old backlog to the new action. Actions that were declared together for one topic are recorded as *siblings*. Each
+sibling has its own copy of every message, so the backlog of a removed action is never directed to a sibling.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -37,11 +37,12 @@ DEFAULT_ACTION: Final = "receive"
 # name is empty if it is unknown.
 _RENAMED_TO: Final = "\x1f"
 
-# Separates two actions that were declared together for one topic. They are stored in the same sets as the renamings.
+# Two actions of one actor that subscribe to the same topic at the same time are *siblings*. The pair is stored as one
+# string, with this separator, so that neither action is later mistaken for a new name of the other.
 _SIBLING_OF: Final = "\x1f\x1f"
 
-# Stored in place of a sibling's name when an action is removed while its siblings stay. It means that no action
-# inherits the removed action's backlog, even if the siblings are renamed later.
+# Stands for all actions in such a pair. It is stored when an action is removed and its siblings stay. No action then
+# inherits the waiting messages of the removed action, even if the siblings are renamed later.
 _ALL: Final = "\x1fall"
 
 # The most topics whose consumer groups are cached. Clients choose the topics, so the cache needs a bound.
@@ -125,14 +126,21 @@ class Channels:
         return [group for group, each in zip(groups, declared, strict=True) if each not in dropped]
 
     def _is_dropped(self, template: Group, topic: str) -> bool:
-        """Whether a template has live hosts, and none declares this action, or a renaming of it, for the topic."""
+        """Whether the current code of a template has dropped an action's subscription to a topic.
+
+        That is so if the template has live hosts, and none subscribes with this action or with a possible new name of
+        it.
+        """
         declared = [definition.channels for _, definition in self._hosts.declared(template.actor)]
         declared += [offer.channels for offer in self._remote_offers.by_node(template.actor).values()]
         actions = {each.action or DEFAULT_ACTION for channels in declared for each in channels if each.topic == topic}
         return bool(declared) and all(self._is_sibling(template, topic, other) for other in actions)
 
     def _is_sibling(self, group: Group, topic: str, other: str) -> bool:
-        """Whether the action `other` was declared together with a group's action, and is not its recorded new name."""
+        """Whether the action `other` is known to be a separate subscriber of a topic, and not `group.action` renamed.
+
+        That is so if the actor once declared both actions at the same time, and no such renaming is recorded.
+        """
         records = self._former.of_actor(declared_as(group.actor))
         return (
             Channel(topic, f"{group.action}{_SIBLING_OF}{other}") in records
@@ -190,7 +198,7 @@ class Channels:
     def changed(self, key: EntryKey, touched: Touched) -> bool:
         """Updates the subscriptions after an internal (`_mesh`) entry has changed.
 
-        Returns True if the records of renamed actions have changed, so that backlogs may belong to other actions now.
+        Returns True if the records of renamed actions have changed. Waiting messages may then belong to another action.
         """
         self._of_instances.changed(key, touched)
         version = self._former.version
@@ -210,10 +218,11 @@ class Channels:
         return version != self._former.version
 
     def _restore(self, actor: ActorAddress, ended: Channel) -> None:
-        """Restores a subscription that a local host declares, after a node with another release has removed it.
+        """Restores a subscription that another node has removed, although a local host still declares it.
 
-        That node did not know yet what this node declares, for example because it had just started. A subscription that
-        was replaced by another action is not restored, because that action gets the messages.
+        The other node runs a different version of the actor. It did not know of the local host yet, for example because
+        it had just started. A subscription that was replaced by another action is not restored, because that action
+        gets the messages.
         """
         definition = self._hosts.definition(actor)
         if definition is None or ended not in definition.channels:

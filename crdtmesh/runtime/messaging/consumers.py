@@ -1,14 +1,15 @@
 """Competing consumers: which host of a consumer group gets the next durable message.
 
-A group is *shared* if its actor is named and stateless, and its action is not `in_order`. The owner of the group's
-queue then sends each message to one host, on any reachable node, as a call that names the node and the host. Each node
-announces its consumers as part of its *offer*, the description of an actor that it hosts. Older nodes announce no
-consumers, and so get no such calls.
+A consumer group is a subscribing action of an actor, with all hosts of that actor. The hosts share the messages if the
+actor is named and stateless, and the action is not `in_order`. The node that delivers the group's messages then sends
+each message to one host, on any reachable node. The call names the node and the host. Each node announces its consumers
+as part of its *offer*, the description of an actor that it hosts. Older nodes announce no consumers, and so get no such
+calls.
 
 Messages are assigned round-robin. A consumer is skipped while its *window*, the limit on its unacknowledged messages,
-is full. While another consumer is working, a consumer is also skipped if it has not responded for `STALLED_NS`, or if a
-delivery to it failed without a response within that time. A consumer that never acknowledges therefore delays only the
-messages that it already holds.
+is full. It is also skipped if it has held messages for `STALLED_NS` without responding, and for `STALLED_NS` after a
+delivery to it failed without a response. A consumer that never acknowledges therefore delays only the messages that it
+already holds. If all consumers have stalled or failed, all of them get messages again.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -37,10 +38,10 @@ Otherwise slow hosts could take the whole limit and starve the others.
 """
 
 WINDOW_MEAN: Final = 32
-"""The unacknowledged messages that a consumer group may have per host, on average. The total is `WINDOW_MAX` or more.
+"""The most unacknowledged messages that the hosts of a consumer group may hold, as an average per host.
 
-The average is below `WINDOW_MAX` so that a host on another node can hold more than the average. Such a host needs more
-messages in flight for the same throughput, because its round trip is longer.
+The group as a whole may always hold `WINDOW_MAX` messages. A single host may exceed the average, because a host on
+another node has a longer round trip, and needs more messages in flight for the same throughput.
 """
 
 GROUP_WINDOW_MAX: Final = 256
@@ -73,7 +74,10 @@ def shared_actions(definition: ActorDefinition) -> list[str]:
 
 
 def with_consumers(offer: ActorOffer, hosts: Hosts) -> ActorOffer:
-    """Adds to this node's announcement of an actor the local hosts that can take a share of the actor's messages."""
+    """Returns `offer` with a list of the local hosts that can take a share of the actor's messages.
+
+    An offer describes an actor to the other nodes, which need this list to balance messages over all its hosts.
+    """
     definition = hosts.definition(offer.address) if offer.channels else None
     actions = [] if definition is None else shared_actions(definition)
     if not actions:
@@ -108,7 +112,8 @@ class Balancer:
     def __init__(self) -> None:
         self._position = 0
         self._held: dict[Consumer, int] = {}
-        # By consuming host: when it counts as stalled unless it responds, and until when it is avoided after a failure.
+        # A host counts as stalled from `_stalled_ns` on, unless it responds before then. If a delivery fails without a
+        # response, the host is avoided until `_avoided_ns`.
         self._stalled_ns: dict[Consumer, int] = {}
         self._avoided_ns: dict[Consumer, int] = {}
         # `offer` sets these fields for `assign`: the consumers that may get messages, the in-flight limit of each, and

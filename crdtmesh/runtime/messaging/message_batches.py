@@ -1,8 +1,8 @@
-"""Group commit for the durable messages of clients: one replication event for each topic and loop iteration.
+"""Group commit for the durable messages that clients publish.
 
-The event adds several messages to the entries that store them (`message_blocks`). Actors' messages are written the same
-way, so nodes of every version that has durable messages can apply it. A publisher gets its reply when the event is on
-disk.
+The messages that a topic gets in one loop iteration share a replication event (see `message_blocks`). Actors' messages
+are written the same way, so nodes of every version that has durable messages can apply the event. A publisher gets its
+reply when the event is on disk.
 """
 
 from typing import Final
@@ -24,7 +24,7 @@ from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.runtime.workflow import Broadcast
 
 COPIES_MAX: Final = COMPANIONS_PER_EVENT_MAX
-"""The most message copies (one for each consumer group) that are collected before they are written.
+"""The most message copies that are collected before they are written. Each consumer group gets its own copy.
 
 This many fit into one replication event, even if each copy goes into a different entry.
 """
@@ -33,9 +33,9 @@ This many fit into one replication event, even if each copy goes into a differen
 class MessageBatches:
     """Collects the durable messages that clients publish in one loop iteration, to write them together.
 
-    At most `COPIES_MAX` copies (one for each consumer group) and `BYTES_MAX` bytes are collected. They do not count
-    toward a backlog's limits until they are written, so a backlog can exceed its limits by that much. A message above
-    these sizes is written alone, so that its rejection affects no other message.
+    A message is copied for each consumer group. At most `COPIES_MAX` copies and `BYTES_MAX` bytes are collected. They
+    count toward a group's backlog only once they are written, so a backlog can exceed its limits by that much. A
+    message that exceeds these sizes by itself is written alone, so that its rejection affects no other message.
     """
 
     def __init__(self, kernel: Kernel, channels: Channels, replies: Replies) -> None:

@@ -10,12 +10,14 @@ block, a message takes about 350 bytes plus its payload:
 Two rules keep a message from being lost or resurrected when both sides of a partition work on it.
 `simulations.planted.messages` shows what fails if either rule is broken:
 
-1. A message is written once, and then only removed. Attempts are counted in the owner's memory.
+1. A message is written once, and then only removed. Attempts are counted in the memory of the delivering node.
 2. Each group has its own copy of a message, and removes only that copy.
 
-A replication event changes only one shard, so a block is in the shard of the state whose turn published the message;
-the anchor is a name that hashes to that shard. A position is the time in milliseconds followed by a counter. Each new
-position is higher than the positions that the node has assigned or seen before.
+A message is written atomically with the state of the actor that publishes it. A replication event changes only one
+shard, so the block must be in that state's shard. ANCHOR is a name that hashes to that shard.
+
+A message's *position* orders it for delivery. It is the time in milliseconds followed by a counter. Each new position
+is higher than the positions that the node has assigned or seen before.
 """
 
 import re
@@ -45,8 +47,9 @@ _SEPARATOR: Final = "\x1f"
 # this is much faster than building a decoder.
 _HEAD: Final = re.compile(rb"(?:\xc7.|\xc8..|\xc9....)\x01\xcf(.{8})\xc4\x14(.{20})", re.DOTALL)
 
-# The most partly filled blocks (entries that store messages) that this node keeps appending to, at about 500 bytes of
-# bookkeeping each. If one is forgotten, its group's next message simply starts a new block.
+# Messages are stored in blocks of up to `MESSAGES_MAX`. A node remembers at most this many unfinished blocks, to append
+# further messages to them. Each takes about 500 bytes of memory. If a block is forgotten, its group's next message
+# simply starts a new block.
 _OPEN_MAX: Final = 4_096
 
 
@@ -126,7 +129,7 @@ def group_of(block: EntryKey) -> Group | None:
 
 
 def began_at(block: EntryKey) -> int:
-    """Returns the lowest `Message.place` that an entry of messages (a block) can contain, read from its key."""
+    """Returns the position in the delivery order at which a block of messages starts. It is part of the block's key."""
     text = block.key.partition(CALLS_MARK)[2].partition(_SEPARATOR)[0]
     try:
         return int(text[:16], 16) << _NUMBER_BITS | int(text[16:], 16)
@@ -146,7 +149,9 @@ def block_of(message: EntryKey) -> tuple[EntryKey, bytes]:
 
 
 class Blocks:
-    """Gives each message that this node publishes a position, which orders it, and an entry (*block*) to store it.
+    """Assigns each message that this node publishes a position in the delivery order, and a block.
+
+    A *block* is a replicated entry that stores several messages for one consumer group.
 
     Args:
         shard_of: returns the number of the shard that a key belongs to.
@@ -161,10 +166,10 @@ class Blocks:
         self._open: dict[tuple[int, Group], tuple[EntryKey, int, int]] = {}
 
     def saw(self, place: int, *, wall_ms: int | None) -> None:
-        """Makes sure that this node's next message is ordered after a stored message with this position.
+        """Makes sure that this node's next message is ordered after a stored message, whose position is `place`.
 
-        A position far ahead of `wall_ms` comes from a wrong clock, and is ignored. With `wall_ms` None, none is
-        ignored.
+        A position far ahead of `wall_ms` comes from a wrong clock, and is ignored. If `wall_ms` is None, that check is
+        skipped.
         """
         if self._place < place and (wall_ms is None or time_ms(place) <= wall_ms + DRIFT_MS_MAX):
             self._place = place

@@ -3,10 +3,11 @@
 A node stores a durable message for the subscriptions that it knows. Two waits ensure that it knows them all, if the
 nodes are reachable:
 
-- A new subscription, or the spawn of an instance that subscribes, is acknowledged when every linked node has the
-  subscription on disk, or after `CONFIRM_MS`.
-- A node that may have missed subscriptions, because it has just started or has lost its lease, holds durable messages
-  back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it knows.
+- A new subscription is acknowledged when every linked node has it on disk, or after `CONFIRM_MS`. The same holds for
+  spawning an instance that subscribes.
+- A node may have missed subscriptions if it has just started or has lost contact with a majority. It then holds durable
+  messages back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it
+  knows.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -60,7 +61,8 @@ _CATCH_UP_NS: Final = 2_000_000_000
 CONFIRM_MS: Final = 2_000
 """How long a new subscription waits for each linked node to confirm that it has stored the subscription.
 
-A node that is silent for this long has lost its lease, so it tries to catch up before it publishes again.
+It is safe to stop waiting then. A node that is silent for this long has lost its lease from the majority, so it tries
+to fetch the subscriptions before it publishes again.
 """
 
 _RECHECK_NS: Final = 10_000_000
@@ -99,7 +101,8 @@ class Publishing:
         self._batches = MessageBatches(kernel, channels, replies)
         self._starting_until_ns = kernel.now_ns + LINKS_NS_MAX  # reset to 0 once a majority is linked
         self._links_until_ns = kernel.now_ns + LINKS_NS
-        # The peers that were linked when this node last began to fetch its peers' writes, in catch-up round `_round`.
+        # `_round` numbers this node's latest catch-up, in which it fetches its peers' writes. `_met` has the peers that
+        # were linked when that catch-up began.
         self._met: frozenset[str] = frozenset()
         self._round = 0
         # When this node noticed that it has no recent contact with a majority (no lease); None while it has.
@@ -149,7 +152,10 @@ class Publishing:
         return self._remote_offers.live <= linked and self._kernel.lease.has_caught_up_with(self._round, linked)
 
     def peer_up(self) -> None:
-        """Stops extending the startup delay of durable messages (`LINKS_NS_MAX`), once a majority is linked."""
+        """Handles a new link. If a majority is now linked, durable messages need not wait for further links.
+
+        Until then, a node that has just started may hold them back for up to `LINKS_NS_MAX`.
+        """
         if self._starting_until_ns and self._is_majority(self._routes.reachable):
             self._starting_until_ns = 0
 
@@ -221,14 +227,17 @@ class Publishing:
         return True
 
     def await_subscribed(self, caller: CallerId, call_id: int, subscriptions: Sequence[InstanceTopic]) -> None:
-        """Replies once the linked nodes have these subscriptions of spawned instances, or `CONFIRM_MS` has passed."""
+        """Replies to a client once the linked nodes have stored the subscriptions of the instances that it spawned.
+
+        It waits for at most `CONFIRM_MS`.
+        """
         if (turn := self._admit(caller, call_id, "")) is not None:
             # The command is addressed to no actor, because an older node would treat it as a call to that actor.
             payload = encode([[*actor, topic] for actor, topic in subscriptions])
             self._await_peers(turn, "", ActorAddress("", self._kernel.placement.node), "", payload)
 
     def _await_peers(self, turn: Turn, reply: str, actor: ActorAddress, topic: str, payload: bytes) -> None:
-        """Sends `SUBSCRIBED` to all linked nodes, and replies to `turn` once each has responded or timed out."""
+        """Asks all linked nodes to confirm a subscription. Replies to `turn` once each has responded or timed out."""
         turn.phase, turn.has_written = TurnPhase.HELD, True
         awaited = {self._kernel.placement.node, *self._routes.reachable}
 
@@ -276,7 +285,11 @@ class Publishing:
     # --- actors
 
     def host_answered(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
-        """Applies the results of a host's turns, but delays those that publish a durable message until `is_ready`."""
+        """Applies the results of a host's turns.
+
+        A result that publishes a durable message is delayed until this node knows the subscribers (`is_ready`). The
+        later results of the same actor are delayed with it.
+        """
         if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
             answers = [each for each in answers if not self._holds(host, each, has_to_wait=self.has_to_wait(each[3]))]
             failures = [each for each in failures if not self._holds(host, each, has_to_wait=False)]

@@ -1,10 +1,10 @@
-"""Runs a turn's workflow (the effects that it requested) in Spawn's order: calls, a broadcast, a pipe or forward.
+"""Runs a turn's *workflow*: the one-way calls, the broadcast and the route that it requested, in this order.
 
 A workflow starts when the turn's reply could be sent, that is, once everything that the turn could have read is
 committed. Side effects and messages are one-way calls, and a failure emits `OneWayCallFailed`. A *route* calls another
-actor with the turn's result (a pipe) or with its argument (a forward), and that actor's reply replaces the first
-actor's reply. The first actor's turn has taken effect however the route ends, so a failed route has the outcome
-`unknown`.
+actor, whose reply replaces the first actor's reply. As in Spawn, a *pipe* passes on the turn's result, and a *forward*
+passes on its argument. The first actor's turn has taken effect however the route ends, so a failed route has the
+outcome `unknown`.
 
 Other calls that the node makes itself, such as those of timers and schedules, also go through this module.
 """
@@ -44,7 +44,7 @@ Done = Callable[[CallFailure | str], None]
 
 
 class WorkflowRunner:
-    """Runs the calls and broadcasts that finished turns have requested (workflows), and makes the node's own calls."""
+    """Makes the calls and broadcasts that finished turns have requested, and the calls of the node itself."""
 
     def __init__(
         self,
@@ -107,7 +107,7 @@ class WorkflowRunner:
         return number
 
     def read_reply(self, number: int, read: Callable[[bytes], None]) -> None:
-        """Passes the reply payload of a call that was just made to `read`, before the call's `done` runs."""
+        """Registers `read` to get the reply payload of a call that was just made. It runs before the call's `done`."""
         self._reads[number] = read
 
     def change(self, update: Update, outbox_calls: tuple[DurableCall, ...], *, now_ns: int, done: Done) -> None:
@@ -120,7 +120,7 @@ class WorkflowRunner:
         self._router.take_update(self._caller, number, update, outbox_calls=outbox_calls, now_ns=now_ns)
 
     def confirm(self, key: EntryKey, now_ns: int) -> None:
-        """Has a majority confirm an entry's value under this node's ballot, unless such a request is in flight.
+        """Asks a majority to confirm an entry's value under this node's ballot, unless such a request is in flight.
 
         This is an empty update, which takes a new ballot if necessary.
         """
@@ -212,9 +212,8 @@ class WorkflowRunner:
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # Durable calls are normally written with the turn's state. If an older node does not support that, delayed
-            # calls remain in `workflow.effects` instead. The loop above has then stored them, and the reply must wait
-            # until they are on disk.
+            # Durable calls are normally written with the turn's state. That is not possible while the mesh has an older
+            # node, so the loop above has stored them instead. The reply must then wait until they are on disk.
             is_durable = any(effect.scheduled_ms for effect in workflow.effects)
             (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
         else:

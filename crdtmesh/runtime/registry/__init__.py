@@ -5,8 +5,8 @@ placement by rendezvous hashing (Thaler and Ravishankar), so there is no directo
 
 Invariants:
 
-- Nodes with the same view of the offers choose the same owner for an actor. Views may differ, so placement is only a
-  hint: the safety of an opaque state depends on ballots (`claims`).
+- Nodes that see the same hosts for an actor choose the same owner for it. Their views may differ, so placement is only
+  a hint: the safety of an opaque state depends on ballots (`claims`).
 - The hosts of an actor agree on its kind and on its state type. A host that disagrees is refused (`conflicts`).
 - An activation changes its phase only as `phases.TRANSITIONS` allows.
 

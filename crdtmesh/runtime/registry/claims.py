@@ -103,8 +103,8 @@ class Claim:
     def refused(self) -> None:
         """Records that a write was preempted by a higher ballot.
 
-        The activation must reload the state before its next turn. That cannot be left to `changed`, because the other
-        activation's write may already be here, in which case no further change is reported.
+        The activation must reload the state before its next turn. Waiting for `changed` to demand that is not enough:
+        if the other activation's write has already arrived, `changed` is not called again.
         """
         self.preemptions += not self.is_refused
         self.is_refused = self.needs_reload = True
@@ -112,8 +112,9 @@ class Claim:
     def confirm(self, asked_ns: int, at_ns: int = 0) -> None:
         """Records that a majority had this state, and no newer one, at some time after `asked_ns`.
 
-        Turns may then run for `REVALIDATE_NS`, counted from the arrival of the response (`at_ns`), or from `asked_ns`
-        if `at_ns` is 0. Read-only calls may be answered for `READ_STALENESS_NS`, always counted from `asked_ns`.
+        `asked_ns` is when the request was sent. `at_ns` is when the response arrived, and defaults to `asked_ns`. Turns
+        may run for `REVALIDATE_NS` from `at_ns`. Read-only calls may be answered for `READ_STALENESS_NS` from
+        `asked_ns`.
         """
         self.fresh_until_ns = max(self.fresh_until_ns, (at_ns or asked_ns) + REVALIDATE_NS)
         self.seen_until_ns = max(self.seen_until_ns, asked_ns + READ_STALENESS_NS)

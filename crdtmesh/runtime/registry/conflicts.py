@@ -1,9 +1,9 @@
-"""Detects hosts that declare the same actor with different kinds of actor or state.
+"""Detects hosts that declare the same actor in incompatible ways.
 
 Actions, timers, topics and timeouts may differ between hosts, as they do during a deployment, and the latest
-registration wins. The kind of actor and the kind of state must not differ. The first host, on any node, keeps the
-actor, and conflicting hosts are refused until it leaves. During a partition both hosts may be accepted; that is
-detected when the partition heals. In both cases, both sides are notified.
+registration wins. The hosts must agree on whether the actor is a template, and on the kind and CRDT type of its state.
+The first host, on any node, keeps the actor, and conflicting hosts are refused until it leaves. During a partition both
+hosts may be accepted; that is detected when the partition heals. In both cases, both sides are notified.
 """
 
 from collections.abc import Iterable, Mapping

@@ -89,7 +89,7 @@ class Hosts:
             host.is_finishing = True
 
     def retire_replaced(self) -> list[Host]:
-        """Takes actors away from hosts that are shutting down, if another local host that stays declares them too.
+        """Stops placing an actor on a host that is shutting down, if another local host can take the actor over.
 
         When code is reloaded, the old and the new host overlap. Calls must reach the new host at once, while the old
         host finishes its jobs. Returns the hosts that lost an actor.
@@ -138,7 +138,10 @@ class Hosts:
         return min(self.with_latest_definition(address), key=lambda host: len(host.activations), default=None)
 
     def with_latest_definition(self, address: ActorAddress) -> list[Host]:
-        """Returns the hosts whose definition of an actor equals the latest, in the order of latest registration."""
+        """Returns the hosts that may run an actor: those that declare it exactly as its latest registration does.
+
+        The host that registered last comes last.
+        """
         address = declared_as(address)
         hosts = self._hosts_of.get(address, [])
         return [host for host in hosts if host.definitions[address] == hosts[-1].definitions[address]]
@@ -178,7 +181,7 @@ class Hosts:
 
 
 def check_types(definitions: Sequence[ActorDefinition]) -> None:
-    """Checks that the CRDT types that actor definitions name for their states exist.
+    """Checks that each CRDT type that the definitions name exists.
 
     Raises:
         RegistrationRefused: for the first definition with an unknown type.

@@ -25,7 +25,7 @@ from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 _TYPE: Final = "FWWRegister"
 
 POOL_SIZE: Final = 16
-"""The number of actors that share the calls to one POOLED actor, and so of its concurrent calls in the whole mesh."""
+"""The number of members that share the calls to a POOLED actor. It limits the pool's concurrent calls in the mesh."""
 
 
 class Instances:
@@ -63,9 +63,9 @@ class Instances:
         return self.resolve(address).parent
 
     def spawned(self, actor: ActorAddress, templates: Sequence[str]) -> ActorAddress:
-        """Returns an actor's address with its parent set to the first of `templates` that is a known actor.
+        """Returns the address of an actor that may be an instance of one of `templates`.
 
-        If none of them is known, the address is returned unchanged.
+        The first known template becomes its parent. If none is known, the address is returned unchanged.
         """
         for template in templates:
             if self.is_template(ActorAddress(actor.system, template)):
@@ -92,14 +92,17 @@ class Instances:
             self.remember(address, wall_ms=wall_ms)
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
-        """If an instance's parent is an instance too, replaces the parent by its template (Spring Boot SDK)."""
+        """Returns an instance's address with a template as its parent.
+
+        Spawn's Spring Boot SDK may name another instance as the parent. That instance's template is then used.
+        """
         parent = ActorAddress(instance.system, instance.parent)
         if self.is_template(parent):
             return instance
         return instance._replace(parent=self.template_of(parent) or instance.parent)
 
     def described(self, address: ActorAddress) -> ActorDefinition | ActorOffer | None:
-        """Returns the current description of an actor: a local host's definition, or else another node's offer.
+        """Returns an actor's current description: a local host's definition, or else what another node has announced.
 
         The definition of a local host that has left comes last, because the actor may have been redeployed on another
         node since then. Returns None for an unknown actor.
@@ -125,7 +128,7 @@ class Instances:
         return self.kind(address) is not None
 
     def namesake(self, instance: ActorAddress) -> str:
-        """Describes, for an error text, another actor with the same name as this spawned instance; "" if none.
+        """Returns a phrase for an error message if another actor has the same name as this instance; otherwise "".
 
         A call that omits the instance's template reaches that other actor.
         """
@@ -157,7 +160,7 @@ class Instances:
         return True
 
     def remembered(self, key: EntryKey) -> ActorAddress | None:
-        """Returns the spawned actor that an entry of the internal system `_mesh` records; None if it records none."""
+        """Returns an instance's address if `key` is the entry that records its template; otherwise None."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
@@ -165,7 +168,7 @@ class Instances:
         return None if template is None else ActorAddress(system, name, template)
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
-        """Returns (system, name) if `key` is the record of a spawned actor that has been deleted; otherwise None."""
+        """Returns (system, name) if `key` recorded the template of an instance that is now deleted; otherwise None."""
         if not key.key.startswith(SPAWNED_PREFIX):
             return None
         system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)

@@ -30,7 +30,7 @@ class Need(enum.Enum):
     """
 
     PLACE = enum.auto()
-    """Choose a new host or peer for a call whose previous host or peer became unavailable before it was sent."""
+    """Route a call again, because its host or peer became unavailable before the call was sent."""
     LATER = enum.auto()
     """Store a delayed call until it is due. Takes its `Turn`."""
     SUBMIT = enum.auto()
@@ -38,11 +38,11 @@ class Need(enum.Enum):
     COMMAND = enum.auto()
     """Execute a turn that is a command between nodes (`node_commands`), not a call of an action."""
     CONFIRM = enum.auto()
-    """Have a majority confirm the value of the entry with the given key, under a new ballot if necessary."""
+    """Ask a majority to confirm the value of the entry with the given key, under a new ballot if necessary."""
     UNROUTE = enum.auto()
-    """Cancel the call to which a turn has delegated its reply (a pipe or forward), because the caller has gone."""
+    """Cancel the call that a turn has passed on to another actor, because the original caller no longer waits."""
     RIGHTS = enum.auto()
-    """Retry an update later. It needs a share of a bounded counter that this node held before it restarted."""
+    """Retry an update of a bounded counter later, once this node has reclaimed the share it held before a restart."""
     EVENTS_LOST = enum.auto()
     """Record which projections will miss history events that are about to be deleted. Takes an `EventsLost`."""
     VIEW = enum.auto()
@@ -64,13 +64,13 @@ class Kernel:
         timers: the timers of all components. The deadlines of turns are tracked separately.
         events: the events for the node's engine, in order.
         callbacks: the callbacks for each `Need`, in the order in which they are called.
-        awaited_rights: bounded counters of which this node held a share (its rights) before it restarted, and has not
-            reclaimed that share yet.
-        view_tables: the table of each projection for which a protobuf contract on this node declares SQL views.
+        awaited_rights: the bounded counters whose rights this node has yet to reclaim after a restart. *Rights* are a
+            node's share of a counter.
+        view_tables: the table behind each projection's SQL views, as this node's protobuf contracts declare them.
         name_of: returns the display name of a turn's caller.
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
-        is_missing: returns True if a majority has no link to the given node. Only then may that node's work be taken
-            over (`durable.witnesses`).
+        is_missing: returns True if a majority of the voters report that they have no link to the given node. Only then
+            may that node's work be taken over (`durable.witnesses`).
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`, so the owners of task queues and jobs are stored. Until
             then, each node computes the owners from the list of members.
@@ -111,7 +111,7 @@ class Kernel:
         self.events.append(event)
 
     def delegate(self, need: Need, subject: Any, now_ns: int) -> None:
-        """Synchronously calls the components that are registered for a kind of request (`need`), with `subject`."""
+        """Calls the callbacks that are registered for `need`, in order, and passes `subject` to each."""
         for take in self.callbacks[need]:
             take(subject, now_ns)
 

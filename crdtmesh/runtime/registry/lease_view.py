@@ -38,7 +38,7 @@ class LeaseView:
     def state(self) -> LeaseState:
         """The state of this node's lease from a majority, which decides which stored calls and jobs it may start.
 
-        The lease is renewed only on demand, and reading this property requests renewals for the next minute.
+        Reading this property has a side effect: it keeps the lease renewed for the next minute.
         """
         now_ns, lease = self._now_ns(), self._lease
         lease.want(now_ns)
@@ -96,7 +96,10 @@ class LeaseView:
         return self.is_current and max(self._lease.since_ns, self._lease.whole_ns) + duration_ns <= self._now_ns()
 
     def hold(self, *, is_held: bool) -> None:
-        """Sets whether the lease is renewed continuously, as it is while a host is connected, or only on demand."""
+        """Sets whether the lease is renewed continuously (`is_held`), or only on demand.
+
+        The runtime asks for continuous renewal while a host is connected.
+        """
         self._lease.hold(is_held=is_held, now_ns=self._now_ns())
 
     def begin_catch_up(self) -> int:
@@ -116,7 +119,7 @@ class LeaseView:
         return self._lease.has_caught_up_with(round_number, peers)
 
     def notify(self) -> None:
-        """Calls `listeners` if, since the last call, the lease's state has changed or a catch-up has made progress."""
+        """Calls `listeners` if the lease has changed since the last call. Progress of a catch-up counts as a change."""
         if self._version != self._lease.version:
             self._version = self._lease.version
             for listener in self.listeners:

@@ -31,7 +31,7 @@ from typing import Final
 
 
 class TurnPhase(enum.Enum):
-    """The progress of a call: queued, running at a host or peer, a deferred read, awaiting its commit, or done."""
+    """How far a call has progressed. The table in the module's docstring describes each phase."""
 
     QUEUED = enum.auto()
     DISPATCHED = enum.auto()
@@ -86,7 +86,7 @@ class LifecycleEvent(enum.Enum):
     LOAD_FAILED = enum.auto()
     """The state could not be read from a majority."""
     AGED = enum.auto()
-    """A call is waiting, but the state must first be reloaded from a majority, because the local value may be stale."""
+    """The local state may be stale, so it must be reloaded from a majority before the next call runs."""
 
 
 class TimedTask(enum.IntEnum):
@@ -108,7 +108,7 @@ class TimedTask(enum.IntEnum):
     PUBLISH = enum.auto()
     """Publishes the durable messages that were held back until this node had learned the subscriptions."""
     REPEAT = enum.auto()
-    """Repeats, under a ballot, writes from nodes that did not know that a register is linearizable."""
+    """Repeats under a ballot the writes that reached a linearizable register without one (`routing.reproposals`)."""
 
 
 TRANSITIONS: Final = MappingProxyType(

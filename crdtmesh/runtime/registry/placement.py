@@ -1,9 +1,9 @@
 """Placement: chooses the node that runs a call, depending on the kind of the actor's state.
 
-An actor with a CRDT state runs on every node that has a host for it, and calls prefer a local host. Any other actor has
-one activation in the mesh. Its *owner* is chosen by keyed rendezvous hashing over the live nodes that offer it. Nodes
-that see the same members therefore agree on the owner without communicating, and a member that joins or leaves moves
-only the actors that it gains or loses. The key keeps an attacker from choosing names that all map to one node.
+An actor with a CRDT state runs on every node that has a host for it, and calls prefer a local host. Any other actor
+normally has one activation in the mesh. Its *owner* is chosen by keyed rendezvous hashing over the live nodes that host
+it. Nodes that see the same members therefore agree on the owner without communicating. When a member joins or leaves,
+only the actors that it gains or loses move. The key keeps an attacker from choosing names that all map to one node.
 
 An opaque state cannot be merged, so its calls wait if the owner is unreachable. Calls of a stateless actor, or of an
 actor that is declared as available, fall back to the next reachable node in hash order.
@@ -27,7 +27,11 @@ class Site(enum.Enum):
 
 
 class Place(NamedTuple):
-    """Where a call runs. `peer` is the node that should run it: set for PEER, and for NOWHERE if that node is known."""
+    """Where a call runs.
+
+    With PEER, `peer` is the node that gets the call. With NOWHERE, it is the node that should run the call but cannot
+    now, or empty if there is no such node.
+    """
 
     site: Site
     peer: str = ""

@@ -75,7 +75,7 @@ class Turn:
         activation: the local activation at which it runs or waits, if any.
         peer: the peer to which it was routed, if any.
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
-        is_void: the host's result will be discarded, because the turn ran on top of an earlier turn that the node
+        is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
         has_written: it changed the state. The change is not necessarily committed yet.
         type_url, payload, failure: the reply, while it waits for the commit.
@@ -94,7 +94,7 @@ class Turn:
         to_relay: outbox calls that are still embedded in the opaque state. They must be moved to entries of their own
             before the reply is sent.
         answer: the result that is stored with the operation id, for retries.
-        large_update: its update of a CRDT state, if that is so large that a worker thread computes it; None otherwise.
+        large_update: its update of a CRDT state, if the update is large enough for a worker thread; None otherwise.
         to_confirm: the history events, projection offsets and view rows in the write that the reply waits for. They are
             marked as confirmed once a majority has that write.
     """
@@ -142,7 +142,10 @@ class Turn:
 
     @property
     def is_read_only_call(self) -> bool:
-        """Whether the call only read the state (and asked a majority to confirm it), and has no operation id."""
+        """Whether the call wrote nothing, and has asked a majority to confirm the state that it read.
+
+        A call with an operation id never counts as read-only.
+        """
         return self.read_check_ns > 0 and not self.has_written and not self.operation_id
 
     @property
@@ -169,15 +172,15 @@ class Activation:
         mailbox: the turns that have not started, in order.
         in_flight: the turns at the host and the reads that are pending after them, in order.
         view: the snapshot of the state on which the turns in flight run; None while there are none.
-        copy_version: the entry version that the host's cached copy of the state equals while no turn is in flight, or
-            STALE.
+        copy_version: the entry version of the host's cached copy of the state, or STALE. It is exact only while no turn
+            is in flight.
         seen_version: the entry version up to which all changes are in the host's copy or listed in `touched`.
         touched: the elements that other writers have changed since the host's copy was updated. None means that the
             whole state must be sent.
         is_blocked: it waits because its host has `host_turns_max` turns in flight.
         resolves: the actor has a `resolve` action, which receives the values that lost to a concurrent write.
         runs_concurrently: its turns run concurrently (`Turns.dispatch_concurrent`).
-        resolved_version: the entry version that was last checked for such values.
+        resolved_version: the entry version that was last checked for values to pass to `resolve`.
         write_level: the default consistency level of its writes; None for the local disk.
         unconfirmed: the latest write that has not reached its level. Replies that depend on it wait for it too.
         asks_majority: its state is opaque, and must be loaded from a majority.
@@ -186,8 +189,7 @@ class Activation:
         archive: the progress of archiving its history events; None until it writes a history.
         offsets: for a projection, the progress of moving its offsets out of the state.
         rows: for a projection, the progress of moving its view rows out of the state.
-        latest: the version, opaque state and its embedded metadata (`Lineage`) after the last turn, cached for the next
-            turn.
+        latest: a cache of the decoded opaque state after the last turn, as (entry version, state, embedded metadata).
         late_answers: results that arrived from the host after the last majority confirmation had expired. They are
             applied after a new confirmation.
         revised_ms: the earliest wall-clock time at which the state may next be saved as a revision.
@@ -312,10 +314,10 @@ class Activation:
 
     @property
     def to_confirm(self) -> "tuple[UnconfirmedEvents | UnconfirmedOffsets | UnconfirmedRows, ...]":
-        """The history events, projection offsets and view rows that the latest write embedded in the actor's state.
+        """The data that the latest write embedded in the actor's state: history events, offsets and view rows.
 
-        Call `confirm` on each item once a majority has that write. Only then may that data be moved from the state's
-        value to entries of its own.
+        Call `confirm` on each item once a majority has that write. Only then may the data be moved out of the state,
+        into separate entries.
         """
         if self.offsets is None and self.rows is None:
             return () if self.archive is None else (self.archive.latest,)
@@ -349,7 +351,7 @@ class Host:
         definitions: the actors that it declares, in the order of declaration.
         activations: the activations that are bound to it.
         turn_count: number of turns that it has not answered.
-        concurrent: the temporary activations of concurrent turns, by actor and action (`Turns.dispatch_concurrent`).
+        concurrent: a temporary activation for each concurrent turn, by actor and action (`Turns.dispatch_concurrent`).
         blocked: the activations that wait until `turn_count` is below its limit.
         out: the turns and state updates for this host that have not been collected for sending yet.
         keeps_state: it caches a copy of each actor's state. Otherwise it gets the whole state with each turn, and only

@@ -83,13 +83,17 @@ class RemoteOffers:
         return node in self._live
 
     def offer(self, address: ActorAddress) -> ActorOffer | None:
-        """Returns an actor's description from the first other node, by name, that hosts it; None if no other does."""
+        """Returns an actor as another node describes it; None if no other node hosts it.
+
+        If several nodes host it, the node whose name sorts first is used.
+        """
         return self._offers.get(declared_as(address))
 
     def offer_with_retries(self, address: ActorAddress) -> ActorOffer | None:
-        """Returns an actor's latest offer if it has retry policies, even if its hosts have left; otherwise None.
+        """Returns another node's latest description of an actor if that includes retry policies; otherwise None.
 
-        A handler's error may arrive after the news that its host has left, and the retry policy must still apply.
+        The description is kept after the actor's hosts have left, because a handler's error may arrive later than that
+        news, and the retry policy must still apply.
         """
         return self._last_with_retries.get(declared_as(address))
 

@@ -86,18 +86,20 @@ class CallCancellation:
             activation.mailbox.remove(turn)
 
     def _resume_unblocked(self) -> None:
-        """Resumes the mailboxes whose first call was removed while it waited for its action's concurrency limit.
+        """Resumes the mailboxes whose first call was cancelled or has timed out, if the actor runs turns concurrently.
 
-        The next calls may be for another action, so they need not wait until a running turn ends.
+        That call may have blocked the mailbox because its action was at its concurrency limit. The next call may be for
+        another action, and can then start at once.
         """
         while self._unblocked:
             self._turns.pump(self._unblocked.pop(), now_ns=self._kernel.now_ns)
             self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
 
     def _abandon(self, turn: Turn) -> None:
-        """Notifies a turn's host or peer that the caller has stopped waiting, or cancels the turn's pipe or forward.
+        """Notifies a turn's host or peer that the caller has stopped waiting.
 
-        A host's result is still applied. A turn that was sent to a peer ends at once.
+        A host's result is still applied. A turn that was sent to a peer ends at once. If the turn has passed its call
+        on to another actor, that call is cancelled.
         """
         if turn.phase is TurnPhase.HELD:
             self._kernel.delegate(Need.UNROUTE, turn, self._kernel.now_ns)

@@ -73,7 +73,7 @@ class Lifecycle:
         # is popped, the item is pushed back with the new deadline.
         self._idle: list[tuple[int, int, Activation]] = []
         self._suspects: deque[Activation] = deque()
-        # By system, the templates of which an instance has been activated, in insertion order.
+        # By system, the templates that have had an active instance. `active_instances` searches them.
         self._templates: dict[str, dict[str, None]] = {}
         self.activations: dict[ActorAddress, Activation] = {}
         self.by_key = turns.state_access.activations
@@ -107,12 +107,12 @@ class Lifecycle:
         return activation
 
     def consumer(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
-        """Returns the activation through which one host consumes its share of the messages for a stateless subscriber.
+        """Returns the activation in which one host handles its share of a stateless actor's topic messages.
 
-        Every host of such an actor gets messages, so each needs an activation. On one host, that is the actor's
-        ordinary activation. The others are listed only in `Host.activations`, so ordinary calls do not reach them.
-        The activation is created if needed. Returns None if it would be the ordinary activation, and the node is at
-        `activations_max` and can evict nothing.
+        The messages are balanced over all hosts of the actor, so each host needs an activation. One of these is the
+        actor's ordinary activation. The others are listed only in `Host.activations`, so ordinary calls do not reach
+        them. The activation is created if needed. Returns None if the ordinary activation is needed, but the node has
+        no capacity for it (`activations_max`).
         """
         address = definition.address
         if (activation := host.activations.get(address)) is not None:
@@ -130,7 +130,7 @@ class Lifecycle:
             self._turns.offer(activation, turn, now_ns=now_ns)
 
     def activate_without_host(self, key: EntryKey, *, now_ns: int) -> Activation | None:
-        """Creates an activation without a host, which holds a ballot while the node itself updates a state or register.
+        """Creates an activation that has no host. It holds the ballot while the node updates an entry directly.
 
         The activation is replaced if the actor is activated on a host. Returns None if the node is at `activations_max`
         and can evict nothing.
@@ -177,7 +177,10 @@ class Lifecycle:
             return
 
     def resume(self, *, now_ns: int) -> None:
-        """Retries updates that wait for a ballot, and requests ballots for preempted activations after a backoff."""
+        """Retries the updates that wait for a ballot.
+
+        Also requests a new ballot for each preempted activation whose backoff has ended.
+        """
         state_access = self._turns.state_access
         turns, state_access.displaced = state_access.displaced, []
         self._place_again(turns, now_ns)
@@ -186,7 +189,10 @@ class Lifecycle:
                 state_access.ask(activation, now_ns=now_ns)
 
     def loaded(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Resumes an activation whose state was read from a majority. If that failed (`problem`), fails its calls."""
+        """Resumes an activation after its state was read from a majority.
+
+        If `problem` is given, the read has failed, and the calls that waited for it fail too.
+        """
         if activation.phase is Phase.COLD:
             return
         if problem is None and now_ns - activation.claim.asked_ns > LOAD_TIMEOUT_NS:
@@ -261,7 +267,10 @@ class Lifecycle:
             self._kernel.timers.arm(TimedTask.MOVE, 0)
 
     def ask_again(self) -> None:
-        """Makes each activation that loads its state from a majority do so again before its next turn."""
+        """Expires the majority confirmation of every activation, so that it reloads its state before its next turn.
+
+        Activations whose state needs no majority are not affected.
+        """
         for activation in self.by_key.values():
             if activation.asks_majority:
                 activation.claim.fresh_until_ns = activation.claim.seen_until_ns = 0
@@ -420,7 +429,7 @@ class Lifecycle:
         return made
 
     def relieve(self, *, now_ns: int) -> int:
-        """Evicts a tenth of the activations under memory pressure, if enough are idle. Returns the number evicted."""
+        """Frees memory by evicting idle activations, up to a tenth of all activations. Returns the number evicted."""
         return self.evict(-(-len(self.activations) // EVICTION_DIVISOR), now_ns=now_ns)
 
     def passivate(self, *, now_ns: int) -> None:

@@ -22,8 +22,8 @@ VERSION: Final = 1
 CALLS: Final = 0
 REPLIES: Final = 1
 
-# The most calls or replies in one message. The sender starts a new message at 256 KiB, which even empty calls reach at
-# about this number.
+# The most calls or replies in one message. The sender starts a new message at 256 KiB, and this many calls without a
+# payload take about that much.
 MESSAGE_ITEMS_MAX: Final = 8_192
 
 MESSAGE_BYTES_MAX: Final = 8 << 20
@@ -43,9 +43,8 @@ METADATA_MAX: Final = 128
 
 NUMBER_MAX: Final = 1 << 63
 
-# The decoder accepts a call's hop count (how often actors have passed it on) only below this number. It is far above
-# the runtime's own hop limit, so that a call with too many hops fails alone, instead of making its whole batch
-# malformed.
+# A call's hop count says how often actors have passed it on. The decoder rejects a whole batch if a hop count reaches
+# this number. The runtime's own limit is far lower, so a call with too many hops fails alone.
 HOPS_END: Final = 256
 
 

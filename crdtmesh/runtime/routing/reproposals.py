@@ -29,7 +29,10 @@ _FALLBACK_DELAY_NS: Final = 10 * _SECOND_NS
 
 
 class Reproposals:
-    """Finds linearizable registers that have received a write without a ballot, and has it repeated under a ballot."""
+    """Saves the writes that reached a linearizable register without a ballot, by repeating them under a ballot.
+
+    Such a write would otherwise lose to the register's value, although it was acknowledged.
+    """
 
     def __init__(self, kernel: Kernel, router: Router, turns: Turns) -> None:
         self._kernel = kernel
@@ -40,7 +43,7 @@ class Reproposals:
         self._due_ns: dict[EntryKey, int] = {}
 
     def changed(self, key: EntryKey, *, now_ns: int) -> None:
-        """If a linearizable register got a write without a ballot, which would lose, schedules it to be repeated.
+        """Checks a changed register for a write without a ballot, and schedules that write to be repeated under one.
 
         Complexity: O(1), unless the register has concurrent values.
         """
@@ -54,7 +57,7 @@ class Reproposals:
             self._kernel.timers.arm_by(TimedTask.REPEAT, due_ns)
 
     def tick(self, *, now_ns: int) -> None:
-        """Repeats, under a ballot, the writes that reached a linearizable register without one, until that succeeds."""
+        """Starts the attempts that are due. Each attempt takes a write that had no ballot, and repeats it under one."""
         for key in [key for key, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             entry = self._replica.written(key)
             if entry is None or write_without_ballot(entry.store) is None:

@@ -149,7 +149,7 @@ class Router:
         self._turns.offer(activation, turn, now_ns=now_ns)
 
     def _waits_for(self, activation: Activation, extra: CallExtra) -> bool:
-        """Returns True if a turn in flight of this activation is waiting for the call, which would deadlock."""
+        """Whether a running turn of this activation waits for the new call. Queueing the call would then deadlock."""
         run = self._kernel.replica.replica_id.hex()
         waiting = {each.partition("/")[2] for each in extra.metadata[WAITING_METADATA].split() if each.startswith(run)}
         return bool(waiting) and any(str(turn.number) in waiting for turn in activation.in_flight)
@@ -192,7 +192,7 @@ class Router:
             agreed.append(own)
         if agreed:
             # Each entry that is written under a ballot needs an activation that holds that ballot. Queue the update at
-            # an activation that is still loading; it returns here after each load until all are ready.
+            # an activation that is still loading. After each load the update is placed again, until all are ready.
             activation = next((own for own in agreed if not own.is_ready(now_ns)), agreed[0])
         if activation is None:
             self._turns.state_access.apply(turn, update, None, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
@@ -200,7 +200,7 @@ class Router:
             self.enqueue(activation, turn, now_ns=now_ns)
 
     def _defers_to_owner(self, turn: Turn, *, needs_ballot: bool) -> bool:
-        """Forwards a reader's request that a majority confirm an actor's state to the node that runs the actor.
+        """Forwards a request to confirm an actor's state with a majority. It goes to the node that runs the actor.
 
         Returns False if this node must serve the request itself.
 
@@ -232,9 +232,10 @@ class Router:
         return True
 
     def await_rights(self, turn: Turn, now_ns: int) -> None:
-        """Retries an update later, because it needs a share of a bounded counter that this node held before a restart.
+        """Retries an update of a bounded counter later, or fails it if it has waited too long.
 
-        The node is about to reclaim that share (its *rights*). If the update has waited too long, it fails.
+        The update needs the share of the counter (the *rights*) that this node held before it restarted. The node is
+        about to reclaim that share.
         """
         turn.activation = None
         if not self._unplaced.wait(turn, now_ns):
@@ -290,7 +291,7 @@ class Router:
                 self._lifecycle.settle_drained(now_ns=now_ns)
 
     def _place_consumer(self, turn: Turn, now_ns: int) -> bool:
-        """Routes a topic's message that is addressed to one host of its subscriber. Returns False for other calls."""
+        """Routes a topic's message to the host that load balancing chose for it. Returns False for other calls."""
         address, extra = turn.call[1], turn.call[6]
         number = None if extra is None else extra.metadata.get(CONSUMER_METADATA)
         if number is None or self._instances.has_state(address):
@@ -313,7 +314,7 @@ class Router:
         return True
 
     def _holds_or_refuses(self, turn: Turn, address: ActorAddress, now_ns: int) -> bool:
-        """Returns True if a turn must not be sent to a host or peer now, after doing one of three things with it.
+        """Handles a turn that must not be sent to a host or peer now, and returns True. Returns False for other turns.
 
         A query of a projection's SQL view is passed to `Need.VIEW`. A local call of an unknown actor is queued while
         the node waits for its own host to connect. An invalid call is failed (`Validator.refuses_unknown`).
@@ -385,8 +386,9 @@ class Router:
             offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
             reachable=self._routes.reachable,
         )
-        # A durable call or message for an opaque state (which has a `TaskGuard`) is never forwarded, because its check
-        # for duplicates reads this node's store. If the actor has moved, its new node dispatches the call itself.
+        # A durable call or message for an opaque state has a `guard`, which checks for duplicates. Such a call is never
+        # forwarded, because the guard reads this node's store. If the actor has moved, its new node dispatches the call
+        # itself.
         is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
         return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
 
@@ -453,7 +455,11 @@ class Router:
         self._unplaced.hurry(now_ns)
 
     def resume_tasks(self) -> None:
-        """Resumes the activations whose next durable call or message waited for a catch-up with a majority."""
+        """Resumes the activations whose next durable call or message had to wait for this node to catch up.
+
+        The node first needed a majority's writes, which show whether another node has completed that task
+        (`task_pins`).
+        """
         for activation in self.pins.take_waiting():
             self._turns.pump(activation, now_ns=self._kernel.now_ns)
         self._lifecycle.settle_drained(now_ns=self._kernel.now_ns)
@@ -464,9 +470,10 @@ class Router:
 
 
 def _is_durable_effect(turn: Turn) -> bool:
-    """Whether this is a durable call that a turn requested, and that could not use the outbox because of older nodes.
+    """Whether this is a durable call that an actor requested, and that still has to be stored.
 
-    It is stored even if its actor is unknown, because the actor may have a host by the due time.
+    Such a call is normally written with the actor's state, but not while the mesh has older nodes. It is stored even if
+    its target is unknown, because the target may have a host by the due time.
     """
     extra, caller = turn.call[6], turn.caller
     return extra is not None and extra.scheduled_ms > 0 and not extra.is_kept and caller is not None and caller.is_node
@@ -485,7 +492,7 @@ def _may_wait(turn: Turn, place: Place) -> bool:
 
     A call waits if the node that should run it is known. An accepted one-way call also waits for a host to return,
     because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable call or
-    message for an opaque state (`guard`) never waits.
+    message for an opaque state never waits, because it is stored and will be retried.
     """
     caller, extra = turn.caller, turn.call[6]
     if extra is not None and extra.guard is not None:

@@ -1,10 +1,12 @@
 """The queue of calls for which no host or peer has been found yet.
 
-A call waits here if its actor's owner (the node that should run it) is unreachable or does not consider itself the
-owner. This happens while views of the membership differ, while a link is being established, or until a failed owner is
-declared dead. The call has not run, so its placement is retried at growing intervals. After `PLACE_WAIT_NS` it fails.
+An actor's *owner* is the node that should run it. A call waits here if the owner is unreachable, or does not consider
+itself the owner. This happens while views of the membership differ, while a link is being established, or until a
+failed owner is declared dead. The call has not run, so its placement is retried at growing intervals. After
+`PLACE_WAIT_NS` it fails.
 
-A call also waits here if it needs bounded counter rights that this node is about to reclaim (`Kernel.awaited_rights`).
+A call to a bounded counter also waits here while this node reclaims its share of the counter after a restart
+(`Kernel.awaited_rights`).
 """
 
 from heapq import heappop, heappush

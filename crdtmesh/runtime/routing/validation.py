@@ -99,7 +99,10 @@ class Validator:
         return ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message
 
     def refuses_action(self, turn: Turn, reads: Collection[str] = READ_ACTIONS) -> bool:
-        """Fails a turn if its actor, which must be known, lacks the action. Returns True if the turn failed."""
+        """Fails a turn and returns True if its actor lacks the action. The actor must be known.
+
+        `reads` names the built-in actions that are accepted even if the actor does not declare them.
+        """
         offer = self._instances.described(turn.call[1])
         assert offer is not None
         if turn.call[2] in offer.actions or turn.call[2] in reads:

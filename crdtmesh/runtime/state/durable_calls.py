@@ -11,14 +11,15 @@ operation id, and the call would never run. The rules are:
 3. One replication event removes the call from the value and creates its companion entry, from which `durable.scheduler`
    runs it.
 4. Replies wait for that event, including replies to deduplicated retries. If a node dies before it relays a call, no
-   reply has promised that call, so the actor need not be woken. Its next activation relays the calls that it finds.
+   caller has been told that the turn succeeded, so the actor need not be woken. Its next activation relays the calls
+   that it finds.
 5. Each call has an operation id, derived from its turn and its content. A call that is relayed twice or run twice
    therefore takes effect once.
 
 `tests/property/kept_call_model.py` checks these rules in all interleavings, and shows what fails if a rule is dropped.
 
-A call's *kind* says where it came from and what its completion means. To add a kind, add a name to `CallKind` and put
-its data in `CallDetails`. `durable.scheduled_calls` stores calls, `durable.scheduler` runs them, and
+A call's *kind* says where it came from, and what happens when it completes. To add a kind, add a name to `CallKind` and
+put its data in `CallDetails`. `durable.scheduled_calls` stores calls, `durable.scheduler` runs them, and
 `durable.dead_letters` keeps the reason of a final failure for a week.
 """
 
@@ -48,9 +49,8 @@ Every key contains a due time. For a call with this suffix, that time is used on
 from a clock that was ahead and would then delay the call. Older nodes treat the suffix as part of the call's name.
 """
 
-# A new call counts as having no delay if its due time is at most `_NO_DELAY_MS` ahead and at most `_STORED_WITHIN_MS`
-# ago. The SDKs send "no delay" as a delay of 1 ms, and the node converts it to a due time shortly before it stores the
-# call.
+# The SDKs send "no delay" as a delay of 1 ms, which the node converts to a due time shortly before it stores the call.
+# So a new call counts as having no delay if its due time lies between `_STORED_WITHIN_MS` ago and `_NO_DELAY_MS` ahead.
 _NO_DELAY_MS: Final = 1
 _STORED_WITHIN_MS: Final = 1_000
 
@@ -95,7 +95,7 @@ class CallDetails(NamedTuple):
 NOTHING: Final = CallDetails()
 
 ANSWERS: Final = "answers"
-"""The key in a message's `CallDetails.notes` that names the publisher's action that gets each subscriber's result."""
+"""The key in `CallDetails.notes` for a message's reply action. That action gets each subscriber's result."""
 
 
 class DurableCall(NamedTuple):
@@ -104,8 +104,8 @@ class DurableCall(NamedTuple):
     Attributes:
         at_ms: when it is due, in Unix milliseconds.
         name: its operation id, and `NO_DELAY_MARK` if it has no delay.
-        call: the stored form, from `stored_call`. For a message, the key of the entry that stores it together with
-            other messages, and the element to add there.
+        call: the stored form, from `stored_call`. Messages share entries, so for a message this is a pair: the key of
+            the shared entry, and the element to add to it.
     """
 
     at_ms: int
@@ -118,7 +118,10 @@ class DurableCall(NamedTuple):
         return place_of(self.at_ms, self.name)
 
     def part(self, state: EntryKey) -> Part:
-        """Returns the (key, operations) pair that stores the call in a hidden entry in the same shard as `state`."""
+        """Returns the key and the operations that store the call.
+
+        The entry is in the same shard as the actor's `state`, so that both can be written atomically.
+        """
         match self.call:
             case (str(block), message):
                 return EntryKey(state.system, block, BLOCK_TYPE), [Operation("add", (message,))]
@@ -131,12 +134,12 @@ def place_of(at_ms: int, name: str) -> str:
 
 
 def mark_if_immediate(name: str, at_ms: int, *, now_ms: int) -> str:
-    """Returns a durable call's id (`name`), with `NO_DELAY_MARK` appended if its due time means "run at once"."""
+    """Returns a durable call's id (`name`). Appends `NO_DELAY_MARK` if the call was requested without a delay."""
     return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
 
 
 def companion_parts(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:
-    """Returns the (key, operations) pairs that store calls in hidden entries of a state, one pair for each entry."""
+    """Returns the changes that store durable calls atomically with a state, as one (key, operations) pair per entry."""
     found: dict[EntryKey, list[Operation]] = {}
     for call in calls:
         key, operations = call.part(state)

@@ -1,7 +1,7 @@
 """Linearizable registers: plain values that are stored like opaque states, and written under the same ballots.
 
 The first `compare_and_set` or `swap` makes a register linearizable, and all later changes of the entry need a ballot. A
-removal is a stamped write of None, so that an older write that arrives late cannot resurrect the value.
+removal writes None under a ballot, so that an older write that arrives late cannot resurrect the value.
 
     register    [LINEARIZABLE_URL, version and canonical bytes of the value, tags with stamps and operation ids]
 
@@ -39,7 +39,9 @@ class RegisterValue(NamedTuple):
 
 
 def state_of(value: PlainValue, version: int) -> OpaqueState:
-    """Wraps a register's value and version in the stored format of actor states, unless it already has that format.
+    """Converts a register's value and version to the format in which the states of actors are stored.
+
+    A value that already has that format is an actor's state, and gets no version.
 
     Raises:
         InvalidValue: the value is not a plain value.
@@ -66,7 +68,7 @@ def current(entry: EntryView | None) -> tuple[PlainValue, Ballot | None]:
 
 
 def live_lineage(entry: EntryView | None) -> Lineage:
-    """Returns a state's write history and embedded data (`Lineage`); NO_LINEAGE if it is absent, removed or expired."""
+    """Returns the metadata embedded in an actor's state; NO_LINEAGE if the state is absent, removed or expired."""
     kept = None if entry is None or entry.is_hidden else current_state(entry.store)
     return opaque.NO_LINEAGE if is_nothing(kept) else opaque.lineage_of(kept)
 

@@ -1,10 +1,10 @@
 """Opaque state: a protobuf Any and its tags, stored as bytes in a register.
 
 The register (`LWWRegister`) keeps concurrent values until a write has seen them all. Concurrent values arise only if
-two nodes ran the actor at once, during a partition or while their membership views differed. The value with the
-greatest stamp (`state_lineage`), and then the greatest hybrid time, is the state. The others are *losing siblings*.
-Before the next write supersedes them, they are saved for inspection in a map under the same key, indexed by hybrid
-time.
+two nodes ran the actor at once, during a partition or while their membership views differed. The value with the highest
+ballot and write number wins (`state_lineage`), and the hybrid time breaks ties. The other values are *losing siblings*.
+The next write overwrites them, so it first saves them for inspection. They go into a map that has the state's key, and
+is indexed by hybrid time.
 
     register    [type_url, data, {tag: text, "crdtmesh.stamps": bytes, "crdtmesh.operations": bytes,
                  "crdtmesh.calls": [[due, name, call]], "crdtmesh.events": bytes,
@@ -83,7 +83,7 @@ NO_STATE: Final = OpaqueState()
 
 
 def to_plain(state: OpaqueState, lineage: Lineage = NO_LINEAGE) -> PlainValue:
-    """Returns the stored form of an opaque state. Its metadata (write order, operation ids, outbox) becomes tags."""
+    """Returns the stored form of an opaque state. The node's own metadata (`lineage`) is stored in reserved tags."""
     tags: dict[str, PlainValue] = dict(state.tags)
     if lineage.stamps:
         tags[STAMPS_TAG] = lineage.stamps
@@ -129,7 +129,7 @@ def is_state(value: Any) -> bool:
 
 
 def lineage_of(value: Any) -> Lineage:
-    """Returns the bookkeeping in a stored state (write stamps, operation ids, outbox); NO_LINEAGE if it has none."""
+    """Parses the node's own metadata in a stored state, such as its ballot and outbox; NO_LINEAGE if it has none."""
     match value:
         case [str(), bytes(), Mapping() as tags]:
             stamps, operations = tags.get(STAMPS_TAG, b""), tags.get(OPERATIONS_TAG, b"")
@@ -152,7 +152,7 @@ def _calls(kept: Any) -> tuple[DurableCall, ...]:
 
 
 def lineage_in(store: RegisterStore) -> Lineage:
-    """Returns the bookkeeping (`Lineage`) that is embedded in the winner among a register's concurrent values."""
+    """Returns the node's own metadata in a register's value. If there are concurrent values, the winner is used."""
     return lineage_of(current_state(store))
 
 
@@ -179,10 +179,11 @@ def undecided(store: RegisterStore) -> list[OpaqueState]:
 
 
 def yielded_values(store: RegisterStore) -> list[tuple[str, Any]]:
-    """Returns the values written without a ballot that lost to one with a ballot, as (hybrid time and writer, value).
+    """Returns a register's values that have no ballot and lost to a value that has one.
 
-    A node wrote these values while it was a single-node mesh, before it joined this mesh. The latest comes first.
-    Values with an expiry time are left out, because they were not meant to last.
+    A node wrote these values while it was a single-node mesh, before it joined this mesh. Each item is (hybrid time and
+    writer, value), and the latest comes first. Values with an expiry time are left out, because they were not meant to
+    last.
     """
     if len(store) < 2 or not lineage_in(store).stamps:
         return []

@@ -38,9 +38,9 @@ ballot. One number is left spare, because an update may have to write twice: fir
 had no ballot, then for its own value.
 """
 
-# For how many activations a stored state remembers the ballot and number of their last write. A preempted activation
-# uses this list to learn whether its writes took effect. It does so within seconds, when only one or two activations
-# can have followed it.
+# A stored state lists the last write under each of its most recent ballots. This is the maximum length of that list. A
+# preempted activation reads the list to learn whether its writes took effect. It does so within seconds, so only one or
+# two ballots can have followed its own.
 _STAMPS_MAX: Final = 4
 
 # Each applied operation id is stored as the Unix second at which it expires, followed by a hash of the id.
@@ -56,7 +56,9 @@ def stamp(ballot: bytes, number: int) -> bytes:
 
 
 class Lineage(NamedTuple):
-    """The metadata in an actor's stored state: which writes led to it, and the data that is written atomically with it.
+    """The node's own metadata in an actor's stored state.
+
+    It lists the writes that led to the state, and holds the data that must be written atomically with the state.
 
     Attributes:
         stamps: the ballot and number of the last write under each recent ballot, latest first; empty for a value that
@@ -120,9 +122,9 @@ class Lineage(NamedTuple):
         return self.written(stamp(self.stamps[:BALLOT_BYTES], self.number + 1))
 
     def includes(self, write: bytes) -> bool | None:
-        """Whether an earlier write, given by its ballot and number, is among the writes that led to this value.
+        """Whether this value builds on an earlier write. `write` is that write's encoded ballot and number.
 
-        Returns None if `stamps` is full, and that write is older than all the ballots that it still lists.
+        Returns None if that is no longer known, because the write is older than all ballots that `stamps` can list.
         """
         for start in range(0, len(self.stamps), _STAMP_BYTES):
             later = self.stamps[start : start + _STAMP_BYTES]

@@ -12,7 +12,8 @@ Invariants:
 
 - A turn's changes, operation id and outbox calls are written atomically.
 - No reply reveals state that has not been committed.
-- A caller gets at most one reply, and `not_applied` only if the turn's write can never take effect (`in_doubt_writes`).
+- A caller gets at most one reply. It gets `not_applied` only if the turn's write can never take effect
+  (`in_doubt_writes`).
 
 Read `dispatch` first.
 """

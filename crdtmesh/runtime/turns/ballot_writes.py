@@ -1,4 +1,4 @@
-"""Writes of an opaque state under a Paxos ballot, together with the data that is embedded in the state."""
+"""Writes an actor's opaque state under a Paxos ballot, together with the data that is embedded in the state."""
 
 from collections.abc import Mapping, Sequence
 
@@ -116,15 +116,17 @@ def write_state(  # noqa: PLR0913 - options by name
 
 
 def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> tuple[bytes, Sequence[Part]]:
-    """Prepares a projection's offsets for a write; see `OffsetProgress.step`.
+    """Prepares a projection's offsets for the next write of its state.
 
-    `is_first` is True if the state that the write replaces had no offsets.
+    Returns the offsets that stay in the state, and the changes that copy offsets to separate entries. `is_first` is
+    True if the state that the write replaces had no offsets.
     """
     assert activation.key is not None
     progress = activation.offsets
     if is_first and progress is not None:
-        # The state has expired, so the offsets need a new generation. A generation is normally the ballot's counter,
-        # but this activation may still have the ballot under which the expired offsets began.
+        # The state has expired. The new offsets need a higher generation number, so that they are not confused with the
+        # expired offsets. That number is normally the ballot's counter, but the activation may still have the same
+        # ballot.
         places = with_generation_after(places, progress.life)
     if progress is None or progress.life != generation_of(places):
         progress = activation.offsets = OffsetProgress(generation_of(places))
@@ -132,7 +134,10 @@ def _step_offsets(activation: Activation, places: bytes, *, is_first: bool) -> t
 
 
 def _undo_steps(activation: Activation) -> None:
-    """Forgets the events, offsets and rows of a refused write, so that no later confirmation covers them."""
+    """Forgets the history events, offsets and view rows of a write that the replica refused.
+
+    Otherwise a later confirmation by a majority would mark them as confirmed, although they were never written.
+    """
     for progress in (activation.archive, activation.offsets, activation.rows):
         if progress is not None:
             progress.undo_step()

@@ -11,10 +11,10 @@
 4. A handler that fails changes neither the state nor the host's copy.
 5. The replies of a stateful actor wait for the commit (`replies`).
 6. A host that caches no state gets one turn per actor at a time, each preceded by the whole state. A stored state is
-   sent as in rule 1. An unstored state comes from the activation's memory, and the result replaces it there.
-7. If a majority has not confirmed the ballot of an opaque state recently (`registry.claims`), no turn is dispatched and
-   no result is applied until a majority has been asked again. A turn that ran while another node changed the state is
-   refused, because opaque states cannot be merged.
+   sent as in rule 1. If the actor's state is not stored, it is kept in the activation's memory instead.
+7. An opaque state needs a recent confirmation of its ballot by a majority (`registry.claims`). If that has expired, no
+   turn is dispatched and no result is applied until it has been renewed. A turn that ran while another node changed the
+   state is refused, because opaque states cannot be merged.
 8. A turn with an operation id waits until no turn with the same id is in flight. If the state is opaque, it waits until
    no turn at all is in flight. Any earlier attempt has then been applied, and an operation that is already recorded is
    not dispatched again. The id is recorded in the same replication event as the turn's changes.
@@ -128,8 +128,8 @@ class Turns:
                 message = "the deadline passed before the call reached a host"
                 self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.NOT_APPLIED, message)
             elif not self._begin[turn.kind](activation, turn, now_ns):
-                # An earlier update may have taken the ballot's last write number. With no turn in flight, no result
-                # will arrive to resume the mailbox, so request a new ballot now.
+                # A ballot allows a limited number of writes, and an earlier update may have used the last. With no turn
+                # in flight, no result will arrive to resume the mailbox, so request a new ballot now.
                 if not in_flight and activation.claim.needs_reload:
                     self._ask_again(activation, now_ns)
                 break
@@ -213,7 +213,7 @@ class Turns:
         self.drained.append(activation)
 
     def _queue_resolves(self, activation: Activation, now_ns: int) -> None:
-        """Queues a call of the actor's `resolve` action, ahead of other calls, for each value that lost a conflict."""
+        """For each value that lost to a concurrent write, puts a call of `resolve` at the front of the mailbox."""
         assert activation.key is not None
         entry = self._replica.read(activation.key)
         if entry is None or entry.version == activation.resolved_version:
@@ -250,8 +250,8 @@ class Turns:
     def _has_capacity(self, activation: Activation, now_ns: int) -> bool:
         """Returns True if the activation may have one more turn in flight.
 
-        That needs room within the limits of the actor and its host, and a state that is not known to be outdated.
-        If the host is full, the activation is queued for `unblock`.
+        The actor and its host must be below their limits, and the state must not be known to be outdated. If the host
+        is full, the activation is queued for `unblock`.
         """
         host = activation.host
         if activation.phase is not Phase.ACTIVE or len(activation.in_flight) >= host.window_max:
@@ -363,9 +363,9 @@ class Turns:
     # --- after a turn
 
     def queue_fold(self, activation: Activation, now_ns: int) -> None:
-        """If history events have expired, queues a turn in which the host computes the state after the last of them.
+        """Queues a turn in which the host replays the actor's expired history events, if there are any.
 
-        That state is stored as a snapshot, which replaces these events.
+        The resulting state is stored as a snapshot, so that these events can be deleted.
         """
         if (archive := activation.archive) is not None and archive.unfolded:
             turn = self.internal(activation.definition, FOLD_ACTION, NO_STATE, now_ns=now_ns, place=archive.unfolded)
@@ -399,9 +399,9 @@ class Turns:
 
 
 def _is_retried(turn: Turn) -> bool:
-    """Whether this one-way call is retried by its sender: a durable call, or a message for one host of a subscriber.
+    """Whether the sender retries this one-way call. It does so for durable calls and load-balanced messages.
 
-    Only such one-way calls are pipelined. Any other call that is in flight is lost if its host dies.
+    Other one-way calls are not pipelined, because all that are in flight would be lost if the host died.
     """
     extra = turn.call[6]
     return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

@@ -1,7 +1,7 @@
 """Embeds extra data in each write of an actor's state, so that the data and the state take effect atomically.
 
-The data is the actor's history events and, for a projection (an actor that consumes other actors' events), its read
-offsets and the rows of its SQL views.
+The data is the actor's history events. A *projection*, an actor that consumes other actors' events, also embeds its
+read offsets and the rows of its SQL views.
 """
 
 import json
@@ -33,8 +33,9 @@ from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage
 from crdtmesh.runtime.turns.ballot_writes import write_state
 
-# The size limit of a base snapshot (the state at the point where a history is truncated). It must be under half of 4
-# MiB, because it is written together with the current state, and is stored in one entry with the previous snapshot.
+# The size limit of a base snapshot: the state at the point where a history is truncated. Two snapshots share one entry
+# for a while, and a snapshot is written together with the current state. The limit in both cases is 4 MiB, so a
+# snapshot gets just under half of that.
 BASE_BYTES_MAX: Final = 1_900_000
 
 # The part of a stored value's size limit that is reserved for everything except the state and its events, such as
@@ -82,7 +83,10 @@ def may_truncate(kernel: Kernel) -> bool:
 
 
 def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
-    """Returns an activation's progress in archiving its events. It is reset if the actor was recreated (new `life`)."""
+    """Returns an activation's progress in archiving its history events.
+
+    `life` is the history's generation. If it has changed because the actor was recreated, the progress is reset.
+    """
     archive = activation.archive
     if archive is None or archive.life != life:
         archive = activation.archive = ArchiveProgress(life)
@@ -100,8 +104,8 @@ def record_turn(
 ) -> Lineage:
     """Appends a turn's history events to the metadata that is embedded in the actor's state (`Lineage`).
 
-    If an actor that replays its events begins its history on an existing state, that state is stored as a snapshot at
-    sequence number 0. Without the snapshot, a replay would start from the initial state.
+    An actor may already have a state when its history begins. If the actor rebuilds its state from events, that state
+    is stored as a snapshot at sequence number 0. Otherwise a replay would wrongly start from the initial state.
 
     Args:
         states: before and after the turn.
@@ -121,8 +125,9 @@ def record_turn(
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
     if not tail.last and archive is not None and archive.life >= ballot.counter:
-        # The state has expired, so the history needs a new generation. That is normally the ballot's counter, but the
-        # expired history already has it. Adding 1 is safe, because later ballots follow the clock in milliseconds.
+        # The state has expired, so the new history needs a higher generation number than the expired one. That number
+        # is normally the ballot's counter, which is not higher here. Adding 1 is safe, because the counters of later
+        # ballots follow the clock in milliseconds.
         ballot = ballot._replace(counter=archive.life + 1)
     result = recorded(lineage, turn.call[2:5], emitted, caller=caller, ballot=ballot, wall_ms=now_ms)
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
@@ -139,9 +144,9 @@ def state_events(
 ) -> Sequence[Emitted]:
     """Returns the event that records the whole state after a turn, for actors that Spawn calls "sourceable".
 
-    A sourceable actor passes its state to projections after every handler call, even if the state is unchanged. It has
-    not asked for a history, so if older nodes prevent storing events, the turn runs without an event instead of
-    failing.
+    A sourceable actor passes its state to projections after every handler call, even if the state is unchanged. Older
+    nodes in the mesh may prevent storing the event. The turn then succeeds without it, because the actor has not asked
+    for a history.
     """
     before, after = states
     is_stored = activation.claim.has_ballot and kernel.all_support_work
@@ -177,7 +182,8 @@ def record_row(
     if table is None or not (activation.claim.has_ballot and has_new_format(kernel)):
         return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
     if log is None:
-        # A new table's epoch is the ballot's counter, unless a table that has expired with the state already used it.
+        # A new table needs a higher generation number (`epoch`) than a table that has expired with the state. The
+        # ballot's counter is used if it is high enough.
         epoch = max(activation.claim.ballot.counter, 0 if activation.rows is None else activation.rows.epoch + 1)
         log = RowLog(epoch, table.key_field, 0, before[:2] != definition.initial[:2])
     elif log.key_field != table.key_field:
@@ -212,8 +218,8 @@ def skip_event(kernel: Kernel, activation: Activation, turn: Turn) -> None:
 def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage, state: OpaqueState) -> Lineage:
     """Makes room in an actor's stored state for the history events of the current turn.
 
-    If the embedded events that a majority has confirmed fill an eighth of the value's size limit, moves them out in a
-    separate write. Returns the state's embedded metadata (`Lineage`) afterwards.
+    Events that a majority has confirmed can be moved out of the state. If they take an eighth of its size limit, this
+    moves them in a separate write. Returns the state's embedded metadata afterwards.
     """
     tail = lineage.events
     archive = progress_of(kernel, activation, tail.life)
@@ -226,7 +232,7 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
 
 
 def requested_base(activation: Activation, effects: TurnEffects | None, lineage: Lineage) -> BaseSnapshot | None:
-    """Returns the base snapshot that a host has computed in a turn; None if there is none, or if it is outdated."""
+    """Returns the snapshot that a host has computed to replace expired events; None if it is absent or outdated."""
     base, archive = None if effects is None else effects.beginning, activation.archive
     return base if base is not None and archive is not None and archive.accepts(base, lineage.events) else None
 
@@ -283,9 +289,9 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
 def end_generation(activation: Activation, deleted: Lineage) -> None:
     """Makes an activation take a new ballot if its deleted state had history events, offsets or view rows.
 
-    A new history, and a projection's new offsets, use the ballot's counter as their generation, which tells them from
-    those of the deleted actor. If the recreated actor kept its ballot, its events would repeat old generation and
-    sequence numbers, and projections would skip them as duplicates.
+    Events, offsets and rows take their generation number from the ballot's counter. If a recreated actor kept the
+    ballot, its events would have the same generation and sequence numbers as those of the deleted actor. Projections
+    would then skip them as duplicates.
     """
     if deleted.events.last or deleted.places or deleted.rows is not None:
         activation.claim.write_count = max(activation.claim.write_count, WRITES_MAX)

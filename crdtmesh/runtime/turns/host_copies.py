@@ -34,7 +34,7 @@ _REMOVING_OPERATIONS: Final = frozenset({"clear", "delete", "disable", "discard"
 
 
 def is_foreseen(type_name: str, operations: Sequence[Operation]) -> bool:
-    """Returns True if a host that applied these operations to its copy is sure to have the same value as the node."""
+    """Whether a host's cached state is sure to equal the node's state after both have applied these operations."""
     if type_name in MIXED_MAPS:
         return all(_stays(each.arguments) for each in operations if each.name == "update")
     return not operations or type_name not in _UNPREDICTABLE_TYPES

@@ -1,14 +1,14 @@
 """Resolves in-doubt writes: writes of an actor's state under a Paxos ballot that a majority did not confirm.
 
-A write is in doubt if the voters rejected it because another activation holds a higher ballot (the writer was
-preempted), or if they did not confirm it in time. Such a write is not necessarily lost, because the next activation may
-have adopted it:
+A write is in doubt if the voters did not confirm it in time, or if it was *preempted*: they rejected it because another
+activation holds a higher ballot. Such a write is not necessarily lost, because the next activation may have adopted it:
 
     A writes at n0. n1 has promised a higher ballot to B and rejects the write.
     B also read from n0 when it took its ballot, so B builds on A's write.
 
-To find out, this node asks a majority to confirm the value that it now has, and looks for the write in that value's
-lineage, its record of the writes that led to it (`state_lineage`). The caller then gets one of three outcomes:
+Each value has a *lineage*, a record of the writes that led to it (`state_lineage`). This node asks a majority to
+confirm the value that it now has, and looks for the write in that value's lineage. The caller then gets one of three
+outcomes:
 
 - `ok` if the lineage includes the write. The turn's effects start only now. A call with an operation id is also `ok` if
   another attempt took effect, and then gets the stored result.
@@ -24,8 +24,8 @@ A confirmed value with the same ballot does not prove that a write is lost:
 
 The activation with the higher ballot may never write, which would leave the caller waiting until its deadline. So while
 no other activation has written, this node takes an even higher ballot and confirms its value under that. It does the
-same if another activation has written and the value has not changed for a few seconds, because that activation may have
-been preempted too, or may have stopped before it relayed the turn's outbox calls.
+same if another activation has written, but the value has not changed for a few seconds. That activation may have been
+preempted too, or may have stopped before it relayed the turn's outbox calls.
 
 A read-only turn has no write that could be in doubt: a handler's call fails with `not_applied`, and a read by the node
 is retried. A single-entry update by the node is also retried if its write was lost, without the caller noticing.
@@ -53,13 +53,13 @@ _SECOND_NS: Final = 1_000_000_000
 # triggers a request, so the interval matters only if responses are lost or nobody writes.
 _RETRY_NS: Final = _SECOND_NS
 
-# If another activation has written the state, the outcome of a local write is still unknown, and the state does not
-# change for this long, this node takes a new ballot to force a decision. That preempts the other activation, so the
-# time is well above what a healthy activation needs to get a ballot, write, and move its outbox calls out of the state.
+# How long a local write may stay in doubt while another activation's value does not change. This node then takes a new
+# ballot to force a decision, which preempts the other activation. The time is therefore well above what a healthy
+# activation needs to get a ballot, write, and move its outbox calls out of the state.
 _STALLED_NS: Final = 3 * _SECOND_NS
 
-# A turn that requested further calls, durable or not, is tracked for this long after its deadline, although its caller
-# has gone. If its write turns out to have taken effect by then, those calls start without waiting for another turn.
+# How long after its deadline a turn with an unconfirmed write is still tracked, if it has requested further calls. Its
+# caller has gone by then. But if the write turns out to have taken effect, those calls must still start.
 _WORKFLOW_GRACE_NS: Final = 600 * _SECOND_NS
 
 _NOT_KNOWN: Final = "; it is no longer known whether the call took effect"
@@ -69,7 +69,7 @@ _NODE_OPERATIONS: Final = (TurnKind.UPDATE, TurnKind.READ)
 
 
 class InDoubtWrites:
-    """The turns whose write no majority confirmed, but which may still have taken effect (*in doubt*), by entry.
+    """Tracks the turns whose write is *in doubt*: no majority has confirmed it, but it may have taken effect.
 
     Attributes:
         again: the node's reads and updates that did not take effect. The runtime retries them.
@@ -88,18 +88,18 @@ class InDoubtWrites:
         # The values that a majority is being asked to confirm, by ticket. Each entry has at most one request in flight.
         self._asked: dict[Hashable, tuple[EntryKey, Lineage]] = {}
         self._busy: set[EntryKey] = set()
-        # For each entry, the ballot and write number of its value at the last tick, and since when it has had that
-        # value.
+        # Detects entries whose value has stopped changing. For each entry: the ballot and write number at the last
+        # tick, and the time when they were first seen.
         self._unchanged: dict[EntryKey, tuple[bytes, int]] = {}
         self._last = 0
         self._next_ns = 0
         self.again: list[Turn] = []
 
     def take(self, *, now_ns: int) -> None:
-        """Starts to find out whether the writes that were newly preempted or timed out have taken effect anyway.
+        """Takes the turns whose write was just preempted or timed out, and asks a majority whether it took effect.
 
-        A turn that wrote nothing is queued for a retry if the node ran it, and fails if it was a read-only call. A turn
-        that had no ballot fails as `unknown`.
+        Three kinds of turns need no such request. A read or update by the node that wrote nothing is queued for a
+        retry. A read-only call of a handler fails as `not_applied`. A turn that had no ballot fails as `unknown`.
         """
         in_doubt, self._replies.in_doubt = self._replies.in_doubt, []
         if not self._turns:
@@ -168,7 +168,7 @@ class InDoubtWrites:
                 self._ask(key, now_ns)
 
     def _resolve(self, turn: Turn, lineage: Lineage) -> bool:
-        """Decides whether a turn's write took effect, from the write history (`lineage`) of a confirmed value.
+        """Decides whether a turn's write took effect. `lineage` lists the writes that led to a confirmed value.
 
         Ends or retries the turn accordingly. Returns False if its outcome is still unknown.
         """
@@ -223,8 +223,8 @@ class InDoubtWrites:
         """Asks a majority again about the unconfirmed writes, and forgets turns whose outcome no longer matters.
 
         The outcome matters while a caller waits for it. If the turn has further calls to start, it matters until
-        `_WORKFLOW_GRACE_NS` after the deadline. If no other activation has written, or the value has stalled, this also
-        forces a decision under a new ballot.
+        `_WORKFLOW_GRACE_NS` after the deadline. This also forces a decision under a new ballot if no other activation
+        has written, or if the value has not changed for `_STALLED_NS`.
         """
         self._next_ns = now_ns + _RETRY_NS
         unchanged, self._unchanged = self._unchanged, {}

@@ -85,7 +85,7 @@ class OutboxCalls:
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None.
 
-        While an older node lacks outbox calls, nothing is moved.
+        Nothing is moved while the mesh has an older node that does not support outbox calls.
         """
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
         if not self.all_support_calls or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
@@ -144,8 +144,8 @@ class OutboxCalls:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
         If the result is too large, or the turn delegates its reply to another actor, only the marker `STATE_REPEATED`
-        is stored. Nothing is set for the delivery of an event to a projection, or while an older node lacks outbox
-        calls.
+        is stored. Nothing is set if the turn delivers an event to a projection, or while the mesh has an older node
+        that does not support outbox calls.
         """
         if turn.operation_id and self.all_support_calls and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
@@ -170,8 +170,8 @@ class OutboxCalls:
         if entry is not None:
             keys += [call.part(state)[0] for call in lineage_in(entry.store).calls if is_named(call, system, call_id)]
         extra = turn.call[6]
-        # A running durable call must not cancel itself, because only its normal completion frees its deduplication
-        # record in the state.
+        # A running durable call must not cancel itself. The state holds a deduplication record for it, and only the
+        # call's normal completion removes that record.
         if extra is not None and extra.guard is not None:
             keys = [key for key in keys if pin_of(key) != extra.guard.pin]
         if not keys:
@@ -226,9 +226,10 @@ class OutboxCalls:
 
 
 def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:
-    """Returns a key that selects the shard for a stateless turn's durable calls: its topic, or else its actor.
+    """Returns a key that selects the shard in which a stateless turn's durable calls are stored.
 
-    The messages of a topic share a shard, because their order is only known within a shard.
+    The key is the topic if the turn publishes a message, and otherwise the actor. The messages of a topic share a
+    shard, because their order is only known within a shard.
     """
     source = turn.call[1]
     broadcast = None if workflow is None else workflow.broadcast

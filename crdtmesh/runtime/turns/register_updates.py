@@ -1,4 +1,4 @@
-"""Updates of linearizable registers. The node runs each as a turn of an activation, and writes under its ballot.
+"""Updates of linearizable registers. Each update runs as a turn of an activation, which holds the Paxos ballot.
 
 In addition to `set` and `clear`, a linearizable register has two operations:
 
@@ -116,9 +116,10 @@ class RegisterUpdates:
         self._hold(activation, turn, kind, payload, now_ns=now_ns)
 
     def _repropose(self, activation: Activation, wall_ms: int) -> None:
-        """Repeats, under this activation's ballot, a concurrent write that had no ballot and would otherwise be lost.
+        """If the register has a concurrent write without a ballot, repeats that write under this activation's ballot.
 
-        Its writer did not know that the register is linearizable; see `routing.reproposals`.
+        The write would otherwise be lost. Its writer did not know that the register is linearizable; see
+        `routing.reproposals`.
         """
         assert activation.key is not None
         entry = self._replica.written(activation.key)
@@ -134,7 +135,9 @@ class RegisterUpdates:
     def multi_entry_write(
         self, activation: Activation, update: Update, operations: Sequence[Operation], *, wall_ms: int
     ) -> tuple[Operation, int]:
-        """Returns the `set` operation for an opaque state in a multi-entry update, and its expiry time (0: never).
+        """Prepares the write of an opaque state that is one of several entries in an update.
+
+        Returns the `set` operation, and the state's expiry time; 0 for never.
 
         Raises:
             InvalidOperation: an operation is not `set` or `clear`, or the entry holds a value of `compare_and_set`.

@@ -1,9 +1,9 @@
 """Tracks callers, and holds each reply until the writes that it depends on are committed.
 
 A reply that could reveal uncommitted state is *held*. `seal` requests one commit for all held replies of a loop
-iteration, identified by a *ticket*, and the replica's `Committed` event releases them. Reads and failures of stateful
-actors are held too. A stateless actor's replies are sent at once, unless the turn stored outbox calls. That is safe
-because such an actor sees only its arguments, which cannot contain uncommitted state.
+iteration. A *ticket* identifies that request, and the replica's `Committed` event for the ticket releases the replies.
+Reads and failures of stateful actors are held too. A stateless actor's replies are sent at once, unless the turn stored
+outbox calls. That is safe because such an actor sees only its arguments, which cannot contain uncommitted state.
 """
 
 from collections.abc import Hashable, Iterable
@@ -149,8 +149,8 @@ class Replies:
         timeout_ns = max(0, turn.deadline_ns - now_ns)
         ballots, activation = turn.ballots, turn.activation
         if activation is not None and activation.key is not None and not ballots:
-            # The voters check the activation's ballot even if it has none (`NO_BALLOT`). Its write is then rejected if
-            # they have promised a ballot to another activation.
+            # An activation that has no ballot sends `NO_BALLOT`. The voters then reject its write if they have promised
+            # a ballot to another activation.
             is_opaque = bool(turn.stamp) or (activation.asks_majority and activation.key == key)
             ballots = {activation.key: activation.claim.ballot} if is_opaque else ballots
         self._replica.acknowledge(
@@ -165,7 +165,10 @@ class Replies:
         )
 
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
-        """Holds a reply until the turn's write, or the opaque state that it read, has reached its consistency level."""
+        """Holds a reply until the turn's write has reached its consistency level.
+
+        If the turn only read an opaque state, the reply waits for the write that produced that state.
+        """
         level = turn.write_level or activation.write_level
         has_ballot = activation.claim.has_ballot
         if has_ballot:
@@ -220,14 +223,14 @@ class Replies:
         self.hold_seen(activation, turn, "", b"", now_ns=now_ns)
 
     def ticket(self, turn: Turn) -> Hashable:
-        """Returns a new ticket: the id of a wait for the disk or a quorum, on which only this turn's reply depends."""
+        """Returns a new id for a request to the replica, and holds the turn's reply until that request is answered."""
         self._ticket += 1
         ticket = ("runtime", self._ticket)
         self._held[ticket] = [turn]
         return ticket
 
     def level_timeout(self, ticket: Hashable, acks: int, needed: int, *, is_preempted: bool) -> None:
-        """Handles the turns whose write or read was preempted, or did not reach its consistency level in time.
+        """Handles the turns whose request to the voters has timed out, or was preempted by a higher ballot.
 
         `ticket` identifies the request to the replica. Requests of other components are ignored.
         """

@@ -1,7 +1,7 @@
 """Handles a host's responses to turns: its results and its failures.
 
-Each response ends its turn, by rules 3, 4 and 7 of `dispatch`, and lets the actor's next turns start. The results of an
-actor are applied in the order in which its host sent them, because each builds on the earlier results.
+Each response ends its turn, and lets the actor's next turns start. The docstring of `dispatch` lists the rules. The
+results of an actor are applied in the order in which its host sent them, because each builds on the earlier results.
 """
 
 from collections.abc import Iterable, Mapping
@@ -65,7 +65,8 @@ class Responses:
                 self.answers_unasked += 1
                 continue
             is_preempted = activation.is_preempted
-            # A result must not overtake results that wait for a reload, because they would then overwrite its state.
+            # If the majority's confirmation has expired, the result waits until the state is reloaded. It also waits if
+            # earlier results do, because they would otherwise overwrite its state.
             if (activation.claim.fresh_until_ns <= now_ns or activation.late_answers) and not is_preempted:
                 if not activation.late_answers:
                     self._state_access.load(activation, now_ns=now_ns)
@@ -97,7 +98,10 @@ class Responses:
             self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:
-        """Handles the host's results that waited for a majority to reconfirm the ballot. A `problem` rejects them."""
+        """Applies the host's results that had to wait until a majority confirmed the activation's ballot again.
+
+        If `problem` is given, that confirmation has failed, and the results are rejected.
+        """
         answers, activation.late_answers = activation.late_answers, ()
         if problem is None:
             self.answered(activation.host, answers, now_ns=now_ns)
@@ -129,8 +133,8 @@ class Responses:
             message = text[:HANDLER_MESSAGE_CHARS_MAX]
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
             if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
-                # The error message may reveal the state of earlier turns that can still be refused. So the failure
-                # waits behind them for the reload, as a result without changes.
+                # Earlier results wait for a majority, and may still be refused. The error message could reveal their
+                # changes, so the failure is queued after them, as a result that changes nothing.
                 turn.failure = CallFailure(turn.id, ErrorCode.HANDLER_ERROR, Outcome.NOT_APPLIED, message)
                 activation.late_answers += ((number, "", b"", ()),)
                 continue
@@ -203,8 +207,9 @@ class Responses:
         if turn.caller is None:
             self._end(turn)
         elif activation.claim.needs_reload or activation.is_preempted:
-            # The current state may have a higher ballot, which needs a reload. If the reload has already happened, the
-            # outdated view must be closed first, because the read would write it back under the new ballot.
+            # Another node may have written under a higher ballot, so queue the read again. It must wait until the state
+            # is reloaded and the outdated snapshot is closed. Otherwise it would write that snapshot back under the new
+            # ballot.
             turn.phase = TurnPhase.QUEUED
             activation.mailbox.appendleft(turn)
         else:

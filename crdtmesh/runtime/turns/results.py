@@ -46,7 +46,7 @@ from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
 
 _UNDONE: Final = "an earlier turn of the actor was refused, so this turn was undone; call again"
-"""The error message for a turn that was discarded because it ran on top of an earlier turn that was rejected."""
+"""The error message for a turn that is discarded because it saw the changes of an earlier, rejected turn."""
 
 
 class Cause:
@@ -92,10 +92,10 @@ class Results:
         self._replies = replies
 
     def large_update(self, turn: Turn, changes: Operations) -> Update | None:
-        """Prepares and returns a turn's update of a CRDT state if it is so large that a thread must compute it.
+        """Returns a turn's update of a CRDT state, if it is so large that a worker thread must compute it.
 
-        Returns None for any other update, and if the turn's effects are refused. Whatever the update's size, accepted
-        durable calls are moved to the turn's outbox. A large update is also stored in `turn.large_update`.
+        The update is also stored in `turn.large_update`. Returns None for any other update, or if the turn's effects
+        are refused. As a side effect, the turn's durable calls are moved to its outbox, even if the update is small.
         """
         activation = turn.activation
         if not changes or activation is None or activation.view is None or activation.state is not StateKind.MERGED:
@@ -174,8 +174,8 @@ class Results:
             None if effects is None or turn.kind is not TurnKind.OWN else requested_base(activation, effects, lineage)
         )
         losers = opaque.losing_siblings(view.store)
-        # A turn writes even if the state is unchanged when it has an operation id to record, or when it is a `resolve`
-        # turn, whose write discards the conflicting values.
+        # Some turns must write an unchanged state. A turn with an operation id must record that id, and a `resolve`
+        # turn must discard the conflicting values.
         is_noted = bool(turn.operation_id)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
@@ -218,8 +218,8 @@ class Results:
                 wall_ms=wall_ms,
             )
         except TailFull as full:
-            # Earlier events fill the state's value. The error is held until a majority has confirmed that value, so by
-            # the time the caller retries, these events can be moved out, which frees space in the value.
+            # Earlier events fill the state's value. They can be moved out once a majority has confirmed that value.
+            # Hold the error until then, so that the caller's retry finds free space.
             self.show_failure(
                 activation, turn, ErrorCode.MAILBOX_FULL, str(full), now_ns=self._kernel.now_ns, wall_ms=wall_ms
             )
@@ -235,7 +235,10 @@ class Results:
         return True
 
     def _with_tasks(self, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
-        """Adds a turn's outbox calls to the state's metadata, and marks its own call as applied if that is durable."""
+        """Adds a turn's outbox calls to the metadata that is written with the state.
+
+        If the turn runs a durable call or message, also adds a record that keeps it from being applied twice.
+        """
         if turn.outbox_calls:
             lineage = lineage._replace(calls=(*lineage.calls, *turn.outbox_calls))
         extra, claim = turn.call[6], activation.claim
@@ -344,7 +347,7 @@ class Results:
         self.refuse(activation, turn, ErrorCode.PEER_LOST, message)
 
     def refuse(self, activation: Activation, turn: Turn, code: ErrorCode, message: str) -> None:
-        """Fails a turn whose changes the node rejects, and the turns pipelined after it, which saw these changes.
+        """Fails a turn whose changes the node rejects. Later turns in flight fail too, because they saw the changes.
 
         After a preemption or timeout, the outcome of a turn with an operation id is `unknown`, because an earlier
         attempt may have taken effect at another node.

@@ -20,7 +20,10 @@ _PREFIX: Final = "revision "
 
 
 def keep(kept: Any, state: OpaqueState, most: int) -> list[Operation]:
-    """Returns the operations that add a state to the map of saved states (`kept`), and retain the latest `most`."""
+    """Returns the operations that save a state as a new revision, and remove all but the latest `most` revisions.
+
+    `kept` is the current value of the map that stores the revisions.
+    """
     numbers = _numbers(kept)
     put = Operation("put", (f"{_PREFIX}{max(numbers, default=0) + 1}", opaque.to_plain(state)))
     surplus = max(0, len(numbers) + 1 - most)

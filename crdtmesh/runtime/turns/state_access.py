@@ -1,4 +1,4 @@
-"""Access to actors' states that runs no handler: built-in reads, direct updates, and loading from a majority."""
+"""Reads, updates and loads actors' states without running a handler."""
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
@@ -112,14 +112,15 @@ class StateAccess:
         )
 
     def loaded(self, activation: Activation, ballot: Ballot | None, *, now_ns: int) -> bool:
-        """Gives an activation the ballot that a majority has promised, if any, and returns True.
+        """Handles a majority's response to a load. Returns True if the load is complete.
 
-        If the state that was read has an even higher ballot, requests a new ballot and returns False.
+        The activation gets the promised `ballot`, if any. But if the loaded state has an even higher ballot, the load
+        starts again.
         """
         if ballot is None:
             if not activation.claim.has_ballot:
-                # A voter may have refused this activation's write because of a promise, but no voter of this majority
-                # has made one. Another reload would find the same, and so would repeat forever.
+                # One voter may have refused this activation's write because it had promised a ballot. No voter of this
+                # majority has promised one, so stop reloading. Each further reload would find the same.
                 activation.claim.needs_reload = False
             return True
         assert activation.key is not None
@@ -279,7 +280,7 @@ class StateAccess:
     def _screen_delivery(
         self, activation: Activation, turn: Turn, delivery: EventDelivery, *, now_ns: int, wall_ms: int
     ) -> bool:
-        """Checks an event's number against the last that a projection applied. Returns False if its handler should run.
+        """Checks that an event is the next one that a projection must apply. Returns False if its handler should run.
 
         Otherwise the turn is ended: a duplicate is acknowledged, an event that is out of order is refused, and an event
         that is marked to be skipped only advances the offset.
@@ -355,7 +356,7 @@ class StateAccess:
     def _hold(
         self, turn: Turn, key: EntryKey, level: Level | None, type_url: str, payload: bytes, *, now_ns: int
     ) -> None:
-        """Holds a turn's reply until its write, or the earlier write that it duplicates, has reached `level`."""
+        """Holds a turn's reply until its write has reached `level`. A duplicate waits for the original write."""
         if level is None or level.is_local:
             self._replies.hold(turn, type_url, payload)
         else:
@@ -405,9 +406,9 @@ class StateAccess:
                     turn.stamp = activation.claim.stamp
 
     def _stamped(self, key: EntryKey, operations: Sequence[Operation]) -> Sequence[Operation]:
-        """For a writer that has no ballot, adds the current value's ballot and next write number to each `set`.
+        """Adapts the `set` operations of a writer that holds no ballot, so that they win over the current value.
 
-        A value without a ballot would lose to the current value.
+        If the current value has a ballot, each new value gets that ballot and the next write number.
         """
         if key.type_name != OPAQUE_TYPE or not (lineage := self._lineage(key)).stamps:
             return operations

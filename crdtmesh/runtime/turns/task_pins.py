@@ -30,7 +30,7 @@ from crdtmesh.runtime.registry.records import Activation
 ORPHAN_S: Final = 600
 
 PINS_MAX: Final = 4_096
-"""The most records of applied durable calls and messages (*pins*) in a state. Beyond this, the oldest are dropped.
+"""The most *pins* in a state; beyond this, the oldest are dropped. A pin records an applied durable call or message.
 
 This is far above the few hundred pins that a node can leave behind when it stops.
 """
@@ -38,8 +38,8 @@ This is far above the few hundred pins that a node can leave behind when it stop
 STATES_MAX: Final = 65_536
 """The most states for which `TaskPins` keeps bookkeeping in memory; the least recently used are forgotten.
 
-Forgetting is safe. The node only has to catch up with a majority before that state's next task, and the deduplication
-records that were ready to be dropped stay in the state for at least `ORPHAN_S`.
+Forgetting is safe, and has two small costs. The node may have to catch up with a majority before that state's next
+task. Deduplication records that were ready to be dropped stay in the state until they are `ORPHAN_S` old, or longer.
 """
 
 _MARK_BYTES: Final = 8
@@ -105,15 +105,18 @@ class TaskPins:
         return list(waiting)
 
     def release(self, state: EntryKey, pin: bytes) -> None:
-        """Lets a state drop the deduplication record of a finished durable call or message with its next such call."""
+        """Marks the deduplication record (`pin`) of a finished durable call or message as no longer needed.
+
+        The record is dropped from the state when the actor applies its next durable call or message.
+        """
         self._of(state).released.add(pin)
 
     def updated(self, state: EntryKey, guard: TaskGuard, pins: bytes, stamp: bytes) -> bytes:
         """Returns a state's deduplication records (pins) after it has applied a task.
 
-        The task's pin is added. Released pins are dropped, and so are old pins whose tasks can no longer exist
-        anywhere, and the oldest pins beyond `PINS_MAX`. The caller must write the result, because the list of released
-        pins is cleared.
+        The task's pin is added. Three kinds of pins are dropped: released pins, old pins whose tasks can no longer
+        exist anywhere, and the oldest pins beyond `PINS_MAX`. The caller must write the result, because the list of
+        released pins is cleared.
 
         Args:
             stamp: the write's ballot and number. If pins are dropped, a hash of it is stored to signal that.
@@ -132,10 +135,10 @@ class TaskPins:
         return b"".join([mark, *kept, now_s.to_bytes(_SECOND_BYTES + 1, "big")[1:], guard.pin])
 
     def _has_removals(self, state: EntryKey, mark: bytes) -> bool:
-        """Whether this node has received the removal of every task whose deduplication record the state has dropped.
+        """Whether this node knows of the completion of all tasks that the state no longer lists as applied.
 
-        `mark` changes whenever records are dropped. On seeing a new mark, this starts a catch-up with a majority, and
-        returns False until it has ended.
+        Until it does, the node might run such a task again. `mark` changes whenever the state drops a task from that
+        list. On a new mark, this starts a catch-up with a majority, and returns False until it has ended.
         """
         if mark == _NO_MARK:
             return True

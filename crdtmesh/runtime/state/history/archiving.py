@@ -1,4 +1,4 @@
-"""Archiving: moves an actor's events from its state, which embeds the latest ones, to separate entries (`blocks`).
+"""Archiving: moves an actor's older events out of its state, into separate entries (`blocks`).
 
 1. An event is written in the same value as the state that its turn produced.
 2. Only events that a majority has confirmed are archived. Otherwise:
@@ -10,10 +10,10 @@
 Events are archived in *parts* of `PART` consecutive events. Archiving needs no separate write, because a later write of
 the state also stores the full parts. Archiving a part twice is harmless, because parts have fixed sequence numbers.
 
-Retention works in the same way. The write that truncates a history also stores the base snapshot. The truncated events
-are removed only after a majority has confirmed that write, because another activation might not build on it. For
-the same reason, a write archives before it truncates, and nothing is archived while a truncation is unconfirmed: an
-archived part or block omits its truncated events permanently.
+Retention works in the same way. The write that truncates a history also stores the *base snapshot*, the state at the
+truncation point. The truncated events are removed only after a majority has confirmed that write, because another
+activation might not build on it. Archiving omits truncated events permanently. A write therefore archives before it
+truncates, and nothing is archived while a truncation is unconfirmed.
 """
 
 from typing import Final, NamedTuple
@@ -37,8 +37,8 @@ CHECK_MS_MAX: Final = 3_600_000
 # the actor's other calls for about 50 ms.
 FOLDED_MAX: Final = 4_096
 
-# If the events that are still embedded in an actor's state exceed this size, the actor's turns are no longer pipelined.
-# Pipelined turns can add 2 MiB of events, which might not fit into the state's value (3 MiB) on top of a large backlog.
+# An actor's latest events are embedded in its state. If they exceed this size, its turns run one at a time. Pipelined
+# turns could add another 2 MiB of events, and the state's value might then exceed its limit of 3 MiB.
 LARGE_TAIL_BYTES: Final = 128 * 1024
 
 
@@ -58,7 +58,7 @@ class ArchiveProgress:
         cut: the next write truncates the history up to this sequence number.
         begun: a majority has confirmed the truncation up to this sequence number.
         check_ns: the monotonic time of the next check for expired events.
-        unfolded: the host must fold the events up to this sequence number into a base snapshot; 0 for none.
+        unfolded: the host must replay the events up to this sequence number to compute a base snapshot; 0 for none.
         is_large: the events embedded in the latest write exceed LARGE_TAIL_BYTES.
         may_split: all nodes can read a block of events that is split over several entries.
     """
@@ -91,7 +91,7 @@ class ArchiveProgress:
         self._requested = 0
 
     def step(self, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
-        """Prepares a state's next write: moves out the events that a majority has, and truncates expired events.
+        """Prepares the next write of an actor's state, which also archives confirmed events and truncates expired ones.
 
         Returns the events that stay embedded in the state, and the changes to the entries that hold archived events.
 
@@ -118,14 +118,18 @@ class ArchiveProgress:
         return tail, companions
 
     def undo_step(self) -> None:
-        """Forgets the write that `step` prepared, because it was refused. The next check truncates again."""
+        """Forgets the write that `step` prepared, because it was refused.
+
+        If that write was to truncate the history, the next check for expired events schedules the truncation again.
+        """
         self.latest, self.cut = self._previous, 0
 
     def accepts(self, base: BaseSnapshot, tail: Tail) -> bool:
-        """Whether a base snapshot from the host was requested for this history, and its events are not yet truncated.
+        """Whether a snapshot that the host has computed may replace the oldest events of the history.
 
-        While the request waits in the actor's mailbox, the actor may be deleted and recreated, or an earlier request
-        may truncate the same events. The host then computes the snapshot from the wrong events.
+        The snapshot must have been requested for this history, and its events must not be truncated yet. While the
+        request waits in the actor's mailbox, the actor may be deleted and recreated, or an earlier request may truncate
+        the same events. The host then computes the snapshot from the wrong events.
         """
         return tail.life == self.life and tail.begin < base.place <= self._requested
 

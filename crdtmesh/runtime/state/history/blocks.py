@@ -1,4 +1,4 @@
-"""Blocks: the older events of an actor's history, stored in companion entries (hidden entries of its state).
+"""Blocks: the older events of an actor's history, stored in hidden entries that belong to the actor's state.
 
     LIFE               the parts of the block that is not full yet: {part number: compressed events}
     LIFE.NUMBER        a full block, compressed
@@ -40,13 +40,13 @@ PARTS: Final = BLOCK // PART
 CLEARED_MAX: Final = 32
 
 EVENTS_MARK: Final = f"{SEPARATOR}events{SEPARATOR}"
-"""In the key of an entry that holds an actor's events, separates the key of the actor's state from the rest."""
+"""Marks the entries that hold an actor's events. Their keys are the key of the state, this mark, and a suffix."""
 
 PART_MARK: Final = f"{SEPARATOR}part{SEPARATOR}"
-"""Occurs in the key of an entry that holds only 16 events, because their block of 256 was too large for one entry."""
+"""Marks the key of an entry that holds one *part* of 16 events. A block that is too large is stored as such parts."""
 
-# The parts (16 events each) of a block share one entry up to this compressed size; beyond it, each part gets its own
-# entry. The entry is written together with the state, which may take 3 of the 4 MiB that a write allows.
+# The largest compressed block that is stored in one entry. Beyond this, each part of the block gets its own entry. The
+# limit is low because the entry is written together with the state, which may take 3 of the 4 MiB of a write.
 SHARED_BYTES_MAX: Final = 384 * 1024
 
 OPEN_TYPE: Final = "LWWMap"
@@ -57,8 +57,8 @@ BLOCK_TYPE: Final = "FWWRegister"
 _UNPACKED_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
-# The first byte of zlib data, which distinguishes compressed events from the uncompressed events of earlier releases.
-# Uncompressed events start with a timestamp, and this byte would mean 0.12 s after 1970.
+# The first byte of zlib data. It distinguishes compressed events from the uncompressed events of earlier releases.
+# These start with a timestamp, and no real timestamp is encoded as this byte.
 _COMPRESSED: Final = b"x"
 
 # The preset zlib dictionary. Events are compressed only 16 at a time, and would be a seventh larger without it. It is
@@ -104,7 +104,7 @@ def packed(encoded: bytes) -> bytes:
 
 
 def unpacked(kept: object, last: int = BLOCK, most: int = BLOCK) -> list[Event]:
-    """Returns the first `most` of the final `last` events of a compressed block.
+    """Decompresses a block of events. Returns up to `most` events, starting `last` events before the block's end.
 
     Returns an empty list if the block is malformed, or has fewer than `last` events because its history was truncated.
     """
@@ -128,7 +128,7 @@ def numbered(entry: EntryView | None) -> dict[int, PlainValue]:
 
 
 def open_parts(entry: EntryView | None) -> dict[int, bytes]:
-    """Returns the encoded events that do not fill a block yet, in groups of `PART` events, by group number."""
+    """Returns the archived events that do not fill a block yet, as a dict from part number to `PART` encoded events."""
     return {number: part_of(kept) for number, kept in numbered(entry).items()}
 
 
@@ -198,7 +198,7 @@ def truncation_changes(replica: Replica, state: EntryKey, life: int, begin: int)
 
 
 def truncated_entries(replica: Replica, state: EntryKey, life: int, begin: int) -> list[EntryKey]:
-    """Returns the entries that still hold whole blocks of expired events (up to number `begin`), oldest first.
+    """Returns the entries whose events have all expired, oldest first. `begin` is the number of the last expired event.
 
     Remove them in this order. This function searches backward and stops at the first missing block, so it would never
     find older blocks behind a hole.

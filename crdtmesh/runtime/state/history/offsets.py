@@ -1,7 +1,7 @@
 """Projection offsets: the sequence number of the last event that a projection has applied from each source.
 
-Offsets are embedded in the projection's state, so the two always match, however a turn ends. A redelivered event is
-skipped, and an event that arrives too early is refused. A separate write would not guarantee that:
+Offsets are embedded in the projection's state, so the offsets and the state match even after a crash. A redelivered
+event is skipped, and an event that arrives too early is refused. A separate write would not guarantee that:
 
     The turn of event 7 writes the state, and the node stops before it stores the offset. Event 7 is applied twice.
 
@@ -31,7 +31,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Part
 
 INSIDE_MAX: Final = 64
-"""How many offsets (positions in the histories of the actors that it follows) a projection embeds in its state.
+"""How many offsets a projection embeds in its state. It has an offset for each actor whose events it consumes.
 
 They take 2 kB. Beyond this, the oldest move to entries of their own.
 """
@@ -43,10 +43,10 @@ If a majority has still not confirmed the copies after this many further events,
 """
 
 SOURCE_BYTES: Final = 12
-"""The size of the hash that identifies a pair of a projection's handler and an actor whose events it consumes."""
+"""The size of the hash that identifies an offset. It covers the source actor and the projection's handler."""
 
 PLACES_MARK: Final = f"{SEPARATOR}places{SEPARATOR}"
-"""In the key of an offset that has its own entry, separates the key of the projection's state from the rest."""
+"""Marks the entries that hold a projection's offsets. Their keys are the key of the state, this mark, and a suffix."""
 
 PLACE_TYPE: Final = "MaxRegister"
 
@@ -55,8 +55,8 @@ _ID_PREFIX: Final = "\x1fevent"
 _HEAD: Final = Struct(">QQ")
 """The header of a projection's embedded offsets.
 
-It has two fields: the generation, which changes if the projection's state is deleted, and the update number of the last
-offset that was moved out of the state (0 for none).
+The first field is the generation, which changes if the projection's state is deleted. The second is the note number
+(see `_NOTE`) of the last offset that was moved out of the state; 0 for none.
 """
 
 _NOTE: Final = Struct(f">{SOURCE_BYTES}sQQQ")
@@ -72,9 +72,9 @@ class EventDelivery(NamedTuple):
 
     Attributes:
         source: a hash of the actor that emitted the event and the action that receives it.
-        before: the sequence number of the preceding event; 0 for the first event that the projection gets.
+        before: the offset that the projection must have for this delivery; 0 for the first event that it gets.
         place: the event's sequence number.
-        ballot: the counter of the ballot under which `before` was read from a quorum; 0 if no read was needed.
+        ballot: if `before` was read from a quorum, the counter of the projection's ballot at that time; otherwise 0.
     """
 
     source: bytes
@@ -103,9 +103,9 @@ def delivery_in(operation_id: str) -> EventDelivery | None:
 def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, life: int) -> tuple[int | None, bool]:
     """Returns the number of the last event that a projection has applied from one actor, and whether it is certain.
 
-    This offset is uncertain if it may have been moved from the state to an entry of its own, of which other nodes may
-    have a newer version. The offset is None if the projection has already applied events from a later generation
-    (`life`) of that actor.
+    An offset is certain if it is embedded in the state, or if no offset was ever moved out of the state. Otherwise it
+    is read from a separate entry, and other nodes may have a newer version of that entry. The offset is None if the
+    source actor was recreated, and the projection has applied events of a generation after `life`.
 
     Args:
         state: the entry of the projection's state.
@@ -123,13 +123,13 @@ def offset_in(replica: Replica, state: EntryKey, places: bytes, source: bytes, l
 
 
 def offset_key(state: EntryKey, places: bytes, source: bytes, life: int) -> EntryKey:
-    """Returns the key of the entry to which a projection's offset for one followed actor is moved from its state."""
+    """Returns the key of the entry that holds one offset of a projection, once it has been moved out of the state."""
     own, _ = _HEAD.unpack_from(places)
     return EntryKey(state.system, f"{state.key}{PLACES_MARK}{own:x}.{source.hex()}.{life:x}", PLACE_TYPE)
 
 
 def generation_of(places: bytes) -> int:
-    """Returns the number that distinguishes a projection's offsets from those before its state was last deleted.
+    """Returns the generation of a projection's encoded offsets. It changes when the projection's state is deleted.
 
     Returns 0 if the projection has no offsets yet.
     """
@@ -143,7 +143,9 @@ def with_generation_after(places: bytes, earlier: int) -> bytes:
 
 
 def all_offsets(replica: Replica, state: EntryKey, places: bytes) -> dict[tuple[bytes, int], int]:
-    """Returns all offsets of a projection, by (hash of the followed actor and handler, generation of its history).
+    """Returns all offsets of a projection, both embedded in its state (`places`) and in separate entries.
+
+    Each key is a pair: the hash of the source actor and the handler, and the generation of that actor's history.
 
     Complexity: O(offsets of all projections).
     """
@@ -221,7 +223,7 @@ class OffsetProgress:
         self.latest = self._previous
 
     def _without_kept(self, places: bytes) -> bytes:
-        """Returns a projection's embedded offsets without those that a majority now has in entries of their own."""
+        """Drops from a projection's embedded offsets each offset whose separate entry has reached a majority."""
         life, left_out = _HEAD.unpack_from(places)
         at = _HEAD.size
         while at < len(places) and (number := _NOTE.unpack_from(places, at)[3]) <= self.kept:
@@ -229,7 +231,10 @@ class OffsetProgress:
         return _HEAD.pack(life, left_out) + places[at:]
 
     def _oldest(self, places: bytes) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yields the embedded offsets to move out next: the least recently updated of those that a majority has."""
+        """Yields the offsets to move out of the state next, least recently updated first.
+
+        It stops at the first offset that no majority has confirmed yet.
+        """
         for at in range(_HEAD.size, len(places) - INSIDE_MAX // 2 * _NOTE.size, _NOTE.size)[:MOVED_AT_ONCE]:
             note = _NOTE.unpack_from(places, at)
             if note[3] > self.confirmed:
@@ -242,7 +247,7 @@ class UnconfirmedOffsets(NamedTuple):
 
     Attributes:
         progress: the progress of the activation that wrote.
-        last: the update number of the most recently updated offset in the write.
+        last: the number of the latest offset update in the write. A projection numbers all updates of its offsets.
         copied: the update number of the last offset that the write copied to an entry of its own; 0 for none.
     """
 

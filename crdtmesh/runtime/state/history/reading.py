@@ -115,7 +115,7 @@ def base_snapshot_of(replica: Replica, state: EntryKey, page: Page) -> tuple[str
 
 
 def entries_of(replica: Replica, state: EntryKey) -> list[EntryKey]:
-    """Returns the keys of all entries that hold an actor's older events, and snapshots of its earlier states."""
+    """Returns the keys of all entries that hold an actor's archived events or the snapshots of its history."""
     tail = tail_in(replica, state)
     keys = truncated_entries(replica, state, tail.life, tail.begin)
     for number in range(tail.begin // BLOCK, tail.last // BLOCK + 1):
@@ -138,7 +138,9 @@ def has_events_before(replica: Replica, state: EntryKey, at_ms: int) -> bool:
 
 
 def last_event_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
-    """Returns the sequence number of the last event before a time, by binary search; the truncation point if none is.
+    """Returns the sequence number of an actor's last event before `at_ms`, by binary search.
+
+    If there is no such event, returns the number up to which the history was truncated.
 
     Complexity: O(log(events)) blocks; O(1) if all events or no events are before the time.
     """
@@ -157,7 +159,7 @@ def last_event_before(replica: Replica, state: EntryKey, at_ms: int) -> int:
 
 
 def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most: int) -> list[Event]:
-    """Returns the events after number `place`, from one archived block or from those embedded in the state (`tail`).
+    """Returns the next events after sequence number `place`. They come from one block, or from the state (`tail`).
 
     Returns none if this node lacks them. An unfinished block is read `PART` events at a time, so a few more than `most`
     may be returned.
@@ -174,8 +176,8 @@ def _read_after(replica: Replica, state: EntryKey, tail: Tail, place: int, most:
             break
         own = None if number in parts else replica.peek(part_key(state, tail.life, number))
         events = decoded(part_of(parts.get(number) if own is None else own.value()))
-        # A part (a group of `PART` events) may lack its first events, if the history was truncated before the part was
-        # archived. Its end is always aligned, so the position is counted from there.
+        # A part normally has `PART` events. Its first events are missing if they expired before it was archived. Its
+        # last event is never missing, so count from the end.
         wanted = min(PART, (number + 1) * PART - place)
         if len(events) < wanted:
             break

@@ -40,7 +40,7 @@ class Emitted(NamedTuple):
 
 
 class BaseSnapshot(NamedTuple):
-    """An actor's state after event number `place`, as a protobuf Any. It replaces the expired events up to there."""
+    """An actor's state after event number `place`, as a protobuf Any. It replaces the events up to that number."""
 
     place: int
     type_url: str

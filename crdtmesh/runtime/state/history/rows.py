@@ -27,9 +27,8 @@ from crdtmesh.replication.update import Part
 
 ROWS_MARK: Final = f"{SEPARATOR}rows{SEPARATOR}"
 
-# The most rows of a view table that one write moves from a projection's state to entries of their own. Together with
-# the offsets that it moves, they stay below COMPANIONS_PER_EVENT_MAX, so the write remains one atomic replication
-# event.
+# The most view rows that one write moves out of a projection's state, into separate entries. The write may move offsets
+# too. Rows and offsets together must stay below COMPANIONS_PER_EVENT_MAX, so that the write is atomic.
 MOVED_MAX: Final = 16
 
 _ID_BYTES: Final = 16
@@ -71,7 +70,7 @@ class RowLog(NamedTuple):
     """The part of a projection's view table that is embedded in its state.
 
     Attributes:
-        epoch: the counter of the ballot under which the table was started.
+        epoch: the table's generation. It is normally the counter of the ballot under which the table was started.
         key_field: the field that identifies a row; empty if every state is a new row.
         revision: the number of row writes so far.
         is_partial: the projection has returned states that are not in the table.
@@ -172,7 +171,7 @@ class RowProgress:
         self.latest = self._previous = UnconfirmedRows(self, 0)
 
     def step(self, replica: Replica, state: EntryKey, log: RowLog) -> tuple[RowLog, list[Part]]:
-        """Prepares the next write of a projection's state, moving out up to `MOVED_MAX` rows that a majority has.
+        """Prepares the next write of a projection's state. It moves up to `MOVED_MAX` confirmed rows out of the state.
 
         Returns the rows that stay embedded, and the changes that store the moved rows.
         """

@@ -15,8 +15,8 @@ from crdtmesh.runtime.state.history.events import Event, decoded
 PART: Final = 16
 """The number of events in a *part*, the unit in which events move from an actor's state to the archive.
 
-Every write of the state repeats the unarchived events: on average half a part, plus those that await confirmation.
-Smaller parts would need more archive writes, and parts of 64 events added 2 kB to each write of the state.
+Smaller parts would need more archive writes. Larger parts would enlarge every write of the state, because it repeats
+all events that are not archived yet. With 64 events per part, that added 2 kB to each write.
 """
 
 _HEAD: Final = Struct(">QQQ")
@@ -97,7 +97,7 @@ NO_EVENTS: Final = Tail()
 
 
 def tail_of(kept: object) -> Tail:
-    """Parses the latest events that are embedded in an actor's state. Returns NO_EVENTS if it is malformed."""
+    """Parses the latest events that are embedded in an actor's state. Returns NO_EVENTS if the data is malformed."""
     if not isinstance(kept, bytes) or len(kept) < _HEAD.size:
         return NO_EVENTS
     life, begin, last = _HEAD.unpack_from(kept)
