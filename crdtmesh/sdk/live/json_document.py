@@ -8,7 +8,7 @@ from typing import Any, ClassVar, TypeAlias, cast, overload
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.errors import InvalidOperation, shorten
 from crdtmesh.crdts.json.json_edits import require_room
-from crdtmesh.sdk.errors import as_sdk_error
+from crdtmesh.sdk.errors import as_sdk_error, invalid_operation
 from crdtmesh.sdk.live.base import FixedDict, Readable, normal
 from crdtmesh.sdk.live.keyed import EditableKeyed, require_text
 from crdtmesh.sdk.live.snapshot import Snapshot
@@ -19,19 +19,82 @@ Item: TypeAlias = Any
 _Path: TypeAlias = tuple[str | int, ...]
 
 
+class _Shift:
+    """A list edit that changed the indices of elements, as a link in the chain of a document's edits.
+
+    Each view refers to the last link that it has seen, and the document to the newest link. Older links are therefore
+    freed with their views.
+
+    Attributes:
+        path: the list's path.
+        removed: the element that was removed or replaced, if any.
+        source: the index at which an element was taken out; None for an insert.
+        target: the index at which an element was put in; None for a deletion.
+        is_move: both are the same element.
+        next: the following edit, or None.
+    """
+
+    __slots__ = ("is_move", "next", "path", "removed", "source", "target")
+
+    def __init__(
+        self, path: _Path = (), removed: Any = None, source: int | None = None, target: int | None = None
+    ) -> None:
+        self.path = path
+        self.removed = removed
+        self.source = source
+        self.target = target
+        self.is_move = source != target and source is not None and target is not None
+        self.next: _Shift | None = None
+
+    def index_after(self, index: int) -> int | None:
+        """Returns the new index of an element, or None if the edit removed or replaced it."""
+        if index == self.source:
+            return self.target if self.is_move else None
+        if self.source is not None and index > self.source:
+            index -= 1
+        return index + 1 if self.target is not None and index >= self.target else index
+
+
 class _View(Readable):
-    """A view of an object or list in a document, identified by its path."""
+    """A view of an object or list in a document. It is identified by its path, whose indices follow list edits."""
 
-    __slots__ = ("_document", "_path")
+    __slots__ = ("_document", "_removed", "_seen", "_steps")
 
-    def __init__(self, document: JsonDocument, path: _Path) -> None:
+    def __init__(self, document: JsonDocument, path: _Path, removed: Any = None) -> None:
         self._document = document
-        self._path = path
+        self._steps = path
+        self._seen = document._shift
+        # If the view is within an element that was removed from its list: that element, where `_steps` then starts.
+        self._removed = removed
+
+    def _follow(self) -> None:
+        """Adjusts the path to the list edits since the view was last used."""
+        while self._removed is None and (shift := self._seen.next) is not None:
+            self._seen, steps, depth = shift, self._steps, len(shift.path)
+            if len(steps) > depth and steps[:depth] == shift.path and isinstance(step := steps[depth], int):
+                index = shift.index_after(step)
+                if index is None:
+                    self._removed, self._steps = shift.removed, steps[depth + 1 :]
+                else:
+                    self._steps = (*shift.path, index, *steps[depth + 1 :])
+
+    @property
+    def _path(self) -> _Path:
+        """The path at which to make a change.
+
+        Raises:
+            InvalidOperation: the view is no longer part of the document.
+        """
+        self._follow()
+        if self._removed is not None:
+            raise invalid_operation("this element was removed from its list or replaced, so it cannot be changed")
+        return self._steps
 
     @property
     def _held(self) -> Any:
         """The value at this view's path now, shared with the document."""
-        return self._document._at(self._path)
+        self._follow()
+        return _value_at(self._document._value if self._removed is None else self._removed, self._steps)
 
     @property
     def value(self) -> Any:
@@ -40,10 +103,10 @@ class _View(Readable):
 
     def _item(self, step: str | int) -> Item:
         held = self._held[step]
-        path = (*self._path, step)
+        path = (*self._steps, step)
         if isinstance(held, Mapping):
-            return JsonObject(self._document, path)
-        return JsonList(self._document, path) if isinstance(held, tuple) else held
+            return JsonObject(self._document, path, self._removed)
+        return JsonList(self._document, path, self._removed) if isinstance(held, tuple) else held
 
     def __len__(self) -> int:
         return len(self._held)
@@ -52,7 +115,9 @@ class _View(Readable):
 class JsonObject(_View, EditableKeyed[Item]):
     """An object within a document: `doc["a"]["b"] = 1`.
 
-    A view refers to a path: after `doc["a"] = ...`, an earlier view of `doc["a"]` shows the new value.
+    A view refers to a key: after `doc["a"] = ...`, an earlier view of `doc["a"]` shows the new value. Within a list, a
+    view follows its element to a new index. If the element is removed or replaced, the view becomes read-only and
+    keeps the last value.
     """
 
     __slots__ = ()
@@ -105,7 +170,10 @@ class JsonList(_View):
         at = slice(index, None).indices(len(self))[0]
         written = normal(value)
         _require_room(self._path, (written,))
+        is_append = at == len(self)
         self._document._edit("insert", self._path, lambda held: (*held[:at], written, *held[at:]), at, written)
+        if not is_append:
+            self._shifted(None, None, at)
 
     def append(self, value: Any) -> None:
         """Appends an element; raises as `insert` does."""
@@ -139,6 +207,7 @@ class JsonList(_View):
             return (*rest[:target], held[at], *rest[target:])
 
         self._document._edit("move", self._path, moved, at, target)
+        self._shifted(None, at, target)
 
     def pop(self, index: int = -1) -> Any:
         """Removes an element and returns it as plain data.
@@ -178,12 +247,22 @@ class JsonList(_View):
         return self._item(self._index(index))
 
     def __setitem__(self, index: int, value: Any) -> None:
-        at = self._index(index)
+        at, before = self._index(index), self._held
+        is_written_back = isinstance(value, _View) and value._held is before[at]
         self._document._set((*self._path, at), value, lambda held, written: (*held[:at], written, *held[at + 1 :]))
+        if not is_written_back:
+            self._shifted(before[at], at, at)
 
     def __delitem__(self, index: int) -> None:
-        at = self._index(index)
+        at, before = self._index(index), self._held
         self._document._delete((*self._path, at), lambda held: (*held[:at], *held[at + 1 :]))
+        self._shifted(before[at], at, None)
+
+    def _shifted(self, removed: PlainValue, source: int | None, target: int | None) -> None:
+        """Records an edit for the views of this list's elements; see `_Shift`."""
+        shift = _Shift(self._path, removed, source, target)
+        self._document._shift.next = shift
+        self._document._shift = shift
 
     def __iter__(self) -> Iterator[Item]:
         # If the caller deletes elements while iterating, stop at the new end.
@@ -205,13 +284,14 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
     paths are all kept, at any depth. If a scalar is written concurrently, the later write wins.
     """
 
-    __slots__ = ()
+    __slots__ = ("_shift",)
 
     type_name: ClassVar[str] = "JsonDocument"
 
     def __init__(self, fields: Mapping[str, Any] | None = None) -> None:
         """Creates a document from `fields`, for tests of handlers."""
         super().__init__(cast("dict[str, PlainValue]", normal(dict(fields or {}))))
+        self._shift = _Shift()
 
     @property
     def value(self) -> dict[str, PlainValue]:
@@ -249,10 +329,7 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     def _at(self, path: _Path) -> Any:
         """Returns the value at a path. Raises KeyError or IndexError if the path no longer exists."""
-        held: Any = self._value
-        for step in path:
-            held = held[step]
-        return held
+        return _value_at(self._value, path)
 
     def _set(self, path: _Path, value: Any, change: Callable[[Any, PlainValue], PlainValue]) -> None:
         written = normal(value)
@@ -291,6 +368,12 @@ class JsonDocument(Snapshot[dict[str, PlainValue]], EditableKeyed[Item]):
 
     def __len__(self) -> int:
         return len(self._value)
+
+
+def _value_at(held: Any, path: _Path) -> Any:
+    for step in path:
+        held = held[step]
+    return held
 
 
 def _changed(held: Any, path: _Path, change: Callable[[Any], PlainValue]) -> PlainValue:

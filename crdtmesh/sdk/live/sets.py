@@ -73,8 +73,8 @@ def holds_alike(elements: dict[bytes, PlainValue], other: object) -> bool:
 class ORSet(LiveState, Generic[T]):
     """A set in which an add wins over every concurrent removal of the same element.
 
-    `True`, `1`, `1.0` and `"1"` are four distinct elements. Lists come back as tuples. The
-    order of iteration is unspecified.
+    `True`, `1`, `1.0` and `"1"` are four distinct elements. Lists come back as tuples. The order of iteration is
+    unspecified.
     """
 
     __slots__ = ("_elements", "_undo")

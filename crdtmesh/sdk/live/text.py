@@ -60,8 +60,9 @@ class Text(Snapshot[str]):
         Raises:
             InvalidOperation: the mesh can't hold the text; nothing was changed.
         """
-        self._record("set", _written(text))
-        self._value = text
+        written = _written(text)
+        self._record("set", written)
+        self._value = written
 
     def clear(self) -> None:
         """Removes the whole text, including concurrent inserts into it."""

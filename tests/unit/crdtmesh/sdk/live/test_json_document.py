@@ -138,3 +138,65 @@ def _change(rng: random.Random, place: Any, key: str) -> None:
         place.update({key: new, "n": 1})
     else:
         place[key] = new
+
+
+def _filter(doc: Any) -> None:
+    for line in list(doc["l"]):
+        if line["n"] % 2 == 0:
+            doc["l"].remove(line)
+
+
+def _finish(doc: Any) -> None:
+    line = doc["l"][0]
+    del doc["l"][0]
+    doc["done"] = [line]
+
+
+def _swap(doc: Any) -> None:
+    lines = doc["l"]
+    lines[0], lines[3] = lines[3], lines[0]
+
+
+def _insert(doc: Any) -> None:
+    line, tags = doc["l"][1], doc["l"][2]["tags"]
+    doc["l"].insert(0, {"n": 9, "tags": []})
+    line["n"] = 7
+    tags.append("x")
+
+
+def _write_back(doc: Any) -> None:
+    line = doc["l"][1]
+    doc["l"][1] = line
+    line["n"] = 7
+
+
+@pytest.mark.parametrize("edit", [_filter, _finish, _swap, _insert, _write_back])
+def test_view_of_a_list_element_follows_the_element_as_in_python(edit: Any) -> None:
+    expected = {"l": [{"n": n, "tags": []} for n in range(4)]}
+    doc, state = JsonDocument(), State(JSON_DOCUMENT, ReplicaTable(), replica_id=bytes(16))
+    doc.set(expected)
+    edit(doc)
+    edit(expected)
+    for operation in doc.pending:
+        state.apply(operation)
+    assert doc == expected
+    assert doc == state.value
+
+
+@pytest.mark.parametrize(("index", "to"), [(0, 3), (3, 0), (1, 2), (2, 1)])
+def test_views_follow_a_move(index: int, to: int) -> None:
+    doc = JsonDocument({"l": [{"n": n} for n in range(4)]})
+    views = list(doc["l"])
+    doc["l"].move(index, to)
+    assert [0, 1, 2, 3] == [view["n"] for view in views]
+
+
+def test_removed_element_cannot_be_changed() -> None:
+    doc = JsonDocument({"l": [{"tags": ["a"]}, {"tags": ["b"]}]})
+    line = doc["l"][0]
+    del doc["l"][0]
+    for change in (lambda: line.update({"n": 1}), lambda: line["tags"].append("c"), lambda: line.pop("tags")):
+        with pytest.raises(InvalidOperation, match="removed from its list"):
+            change()
+    assert doc == {"l": [{"tags": ["b"]}]}
+    assert 1 == len(doc.pending)
