@@ -14,9 +14,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import math
 import os
 import random
 import socket
+import time
 from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final
@@ -57,7 +59,7 @@ _MOVE_S: Final = 0.05
 
 _RELEASE_S: Final = 2.0
 
-_RANDOM: Final = random.Random()  # noqa: S311 - spreads tries, hides nothing
+_RANDOM: Final = random.Random()  # noqa: S311 - for jitter and holder names, which are not secret
 
 
 class Lock:
@@ -93,7 +95,9 @@ class Lock:
         self._system, self._name = names
         self._ttl, self._wait = ttl, None if wait is None else seconds("wait", wait)
         self._me = f"{place or f'{socket.gethostname()}/{os.getpid()}'}/{rng.getrandbits(64):016x}"
-        self._until = 0.0
+        # The end of the lease on the event loop's clock, and on the monotonic clock. The second is for `check`, because
+        # uvloop's clock stands still while a task blocks the loop.
+        self._until = self._until_monotonic = math.inf
         # True while an attempt to acquire the lock is in flight or has an unknown outcome, so the lock may be ours.
         self._may_have_it = False
         self._renewal: asyncio.Task[None] | None = None
@@ -101,6 +105,7 @@ class Lock:
         # on entry, by which the lock's own cancellation is distinguished from other cancellations.
         self._holder: asyncio.Task[object] | None = None
         self._cancelled = 0
+        self._has_cancelled = False
         self._lost = ""
 
     def check(self) -> None:
@@ -111,6 +116,20 @@ class Lock:
         """
         if self._lost or not self.token:
             raise LockLost(self._lost or f"lock {self} was not taken")
+        if self._has_expired():
+            raise LockLost(self._expired())
+
+    def _has_expired(self) -> bool:
+        """Whether the lease has ended. `_renew` cannot notice that while the holder blocks the event loop."""
+        return time.monotonic() >= self._until_monotonic
+
+    def _expired(self) -> str:
+        return f"lock {self} was lost: it was not renewed in time, because the event loop was blocked or paused"
+
+    def _extend(self, began_at: float) -> None:
+        """Records a lease whose write was sent at `began_at`, on the event loop's clock."""
+        self._until = began_at + self._ttl
+        self._until_monotonic = time.monotonic() + self._until - asyncio.get_running_loop().time()
 
     def __str__(self) -> str:
         return f"{self._system}/{self._name}"
@@ -128,7 +147,7 @@ class Lock:
         await self._leave()
         if not self._lost or self._holder is None:
             return
-        is_ours = self._holder.uncancel() <= self._cancelled
+        is_ours = self._has_cancelled and self._holder.uncancel() <= self._cancelled
         if kind is None or (is_ours and kind is asyncio.CancelledError):
             raise LockLost(self._lost) from error
 
@@ -173,6 +192,12 @@ class Lock:
             began_at, self._may_have_it = clock(), True
             try:
                 written = await self._write(None, self._me, operation_id=self._me)
+                token = written.version
+                is_old = maybe_since is not None and began_at - maybe_since > self._ttl / _RENEWALS
+                if is_old and written.applied and written.value == self._me:
+                    # The lease may date from the earlier attempt, and end before its first renewal. Renew it now.
+                    written = await self._write(self._me, self._me)
+                    maybe_since = None
             except CallError as error:
                 if is_final(error) or isinstance(error, InvalidOperation | InvalidRequest):
                     raise
@@ -184,8 +209,8 @@ class Lock:
                 await asyncio.sleep(self._rng.uniform(_POLL_S_MIN, _POLL_S_MAX))
                 continue
             if written.applied and written.value == self._me:
-                self.token = written.version
-                self._until = (began_at if maybe_since is None else maybe_since) + self._ttl
+                self.token = token
+                self._extend(began_at if maybe_since is None else maybe_since)
                 self._renewal = asyncio.create_task(self._renew())
                 return self.token
             # `applied` can only be the deduplicated reply to an earlier attempt, whose lock has expired by now. Retry
@@ -248,19 +273,22 @@ class Lock:
                     if not written.applied:
                         why = f"{written.value or 'nobody'} has it"
                         break
-                    limit.reschedule(began_at + self._ttl)
+                    self._extend(began_at)
+                    limit.reschedule(self._until)
         except TimeoutError:
             pass
         self._lost = f"lock {self} was lost: {why}"
         if self._holder is not None:
-            self._holder.cancel()
+            self._has_cancelled = self._holder.cancel()
 
     async def _leave(self) -> None:
-        """Stops renewing, and releases the lock unless it was lost."""
+        """Stops renewing, and releases the lock unless `_renew` has found it lost."""
+        has_expired, self._until_monotonic = self._has_expired(), math.inf
         if self._renewal is not None and not self._lost:
             self._renewal.cancel()
             await asyncio.wait([self._renewal])
         if not self._lost:
+            self._lost = self._expired() if has_expired else ""
             await self._release()
 
     async def _release(self) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from crdtmesh.sdk.errors import CallTimeout, ConnectionLost, LockLost, LockTaken
+from crdtmesh.sdk.handles import locks
 from crdtmesh.sdk.handles.locks import Lock
 from crdtmesh.sdk.state import StateClient
 from crdtmesh.wire import values
@@ -271,3 +273,54 @@ def test_asyncio_lock_cannot_be_used_synchronously() -> None:
 def test_too_short_a_ttl_is_refused() -> None:
     with pytest.raises(ValueError, match="ttl of 1 s"):
         Register().lock(ttl=0.5)
+
+
+@pytest.mark.parametrize("outage_s", [9, 14, 40])
+def test_lock_that_is_acquired_after_an_outage_is_not_lost(run: Callable[[Any], Any], outage_s: float) -> None:
+    register = Register()
+    register.is_cut = True
+
+    async def story() -> None:
+        asyncio.get_running_loop().call_later(outage_s, setattr, register, "is_cut", False)
+        async with register.lock(ttl=15) as token:
+            await asyncio.sleep(60)
+        assert 1 == token
+
+    run(story())
+
+
+def test_holder_that_blocks_its_event_loop_beyond_the_lease_is_notified(
+    run: Callable[[Any], Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = Register().lock(ttl=15)
+    monkeypatch.setattr(locks, "time", SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time()))
+
+    async def hold() -> None:
+        async with lock:
+            await asyncio.sleep(20)
+            lock.check()
+            asyncio.get_running_loop()._passed_s += 16
+            with pytest.raises(LockLost):
+                lock.check()
+
+    async def story() -> None:
+        with pytest.raises(LockLost, match="not renewed in time"):
+            await hold()
+        assert not asyncio.current_task().cancelling()
+
+    run(story())
+
+
+def test_released_lock_passes_the_check_after_its_lease(
+    run: Callable[[Any], Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = Register().lock(ttl=15)
+    monkeypatch.setattr(locks, "time", SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time()))
+
+    async def story() -> None:
+        async with lock:
+            pass
+        asyncio.get_running_loop()._passed_s += 60
+        assert lock.check() is None
+
+    run(story())
