@@ -456,7 +456,8 @@ def _head(  # noqa: PLR0913, PLR0917 - the fields that the methods have in commo
 
 
 def _encoded(encode: Callable[[Sequence[Operation]], T], operations: Operation | Sequence[Operation]) -> T:
-    operations = [operations] if isinstance(operations, Operation) else operations
+    # `list` keeps the check below from exhausting a generator.
+    operations = [operations] if isinstance(operations, Operation) else list(operations)
     for operation in operations:
         if not isinstance(operation, Operation) or not isinstance(operation.arguments, _ARGUMENTS):
             raise TypeError(f'operations: expected such as Operation("add", ("milk",)), got {operation!r:.64}')

@@ -38,10 +38,14 @@ Mode = TypeVar("Mode")
 Value = TypeVar("Value")
 
 Path: TypeAlias = Sequence[str | int]
-"""Keys and indices, from the root of a document."""
+"""Keys and indices, from the root of a document. A string is a single key, and an empty string is the root."""
 
 _RESET: Final = frozenset({"RWSet", "GSet", "TwoPhaseSet", "RWMap"})
 """The types whose `clear` is sent as the operation `reset`."""
+
+
+def _steps(path: Path) -> tuple[str | int, ...]:
+    return (path,) if path and isinstance(path, str) else tuple(path)
 
 
 class Clearable(Handle[Mode, Value]):
@@ -195,6 +199,8 @@ class MultiMapHandle(Keyed[Mode, dict[str, tuple[T, ...]]]):
     @method
     async def put(self, key: str, values: Iterable[T]) -> dict[str, tuple[T, ...]]:
         """Makes these the values of a key."""
+        if isinstance(values, str | bytes):
+            raise invalid_operation(f"put: expected a list of values, got {values!r:.64}; for one call add_binding")
         return await self._do("put", key, tuple(values))
 
 
@@ -232,32 +238,32 @@ class DocumentHandle(Clearable[Mode, dict[str, Any]]):
     @method
     async def set(self, path: Path, value: PlainValue) -> dict[str, Any]:
         """Sets the value at a path, replacing everything there."""
-        return await self._do("set", tuple(path), value)
+        return await self._do("set", _steps(path), value)
 
     @method
     async def update(self, path: Path, fields: Mapping[str, PlainValue]) -> dict[str, Any]:
         """Sets several keys of the object at a path, and leaves its others."""
-        return await self._do("update", tuple(path), dict(fields))
+        return await self._do("update", _steps(path), dict(fields))
 
     @method
     async def insert(self, path: Path, index: int, value: PlainValue) -> dict[str, Any]:
         """Inserts an element before an index of the list at a path; -1 appends."""
-        return await self._do("insert", tuple(path), index, value)
+        return await self._do("insert", _steps(path), index, value)
 
     @method
     async def extend(self, path: Path, items: Iterable[PlainValue]) -> dict[str, Any]:
         """Appends elements to the list at a path."""
-        return await self._do("extend", tuple(path), tuple(items))
+        return await self._do("extend", _steps(path), tuple(items))
 
     @method
     async def move(self, path: Path, index: int, to: int) -> dict[str, Any]:
         """Moves an element of the list at a path; `to` is its index afterwards."""
-        return await self._do("move", tuple(path), index, to)
+        return await self._do("move", _steps(path), index, to)
 
     @method
     async def remove(self, path: Path) -> dict[str, Any]:
         """Removes the value at a path; `delete` removes the entry."""
-        return await self._do("delete", tuple(path))
+        return await self._do("delete", _steps(path))
 
 
 class VoteHandle(Handle[Mode, dict[str, int]]):

@@ -201,3 +201,14 @@ def test_every_type_has_its_operations() -> None:
         kind = getattr(types, name)
         assert issubclass(kind, Handle)
         assert all(each.__doc__ for each in vars(kind).values() if isinstance(each, method))
+
+
+async def test_string_is_not_split_into_its_characters(client: Client) -> None:
+    assert {"title": "Tea"} == await client.document("shops", "page").set("title", "Tea")
+    with pytest.raises(InvalidOperation, match="add_binding"):
+        await client.multi_map("shops", "tags").put("tea", "green")
+
+
+async def test_operations_from_a_generator_are_applied(client: Client) -> None:
+    operations: Any = (Operation("add", (item,)) for item in ("milk", "tea"))
+    assert {"milk", "tea"} == set((await client.state.update("shops", "list", "ORSet", operations))[1])
