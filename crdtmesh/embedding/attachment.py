@@ -60,6 +60,11 @@ class Attachment:
         self._connection: socket.socket | None = None
         self._is_closed = threading.Event()
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` was called. A closed attachment cannot be opened again."""
+        return self._is_closed.is_set()
+
     def open(self) -> None:
         """Waits until the node is ready. From then on, the node is restarted whenever it exits.
 

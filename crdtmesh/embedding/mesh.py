@@ -69,6 +69,8 @@ class Embedded:
 
     def __init__(self, config: NodeConfig, system: System | None, timeout: float) -> None:
         self._attachment = Attachment(config, brings_actors=system is not None)
+        self._config = config
+        self._opened_by = os.getpid()
         self._address = f"unix:{config.socket_path}"
         self._system = system
         self._timeout = timeout
@@ -77,7 +79,15 @@ class Embedded:
         self._host: Host | None = None
         self._hosting: asyncio.Task[None] | None = None
 
+    def _prepare(self) -> None:
+        """Records the process that enters the handle, and replaces a closed attachment from an earlier use."""
+        self._opened_by = os.getpid()
+        if self._attachment.is_closed:
+            self._attachment = Attachment(self._config, brings_actors=self._system is not None)
+            self._client = self._blocking = self._host = self._hosting = None
+
     async def __aenter__(self) -> Client:
+        self._prepare()
         try:
             await asyncio.to_thread(self._attachment.open)
             await self._serve()
@@ -98,6 +108,7 @@ class Embedded:
             self._attachment.close()
 
     def __enter__(self) -> BlockingClient:
+        self._prepare()
         self._attachment.open()
         try:
             run_in_background(self._serve())
@@ -110,6 +121,8 @@ class Embedded:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        if self._opened_by != os.getpid():
+            return  # in a forked child; the host and the connections belong to the parent
         run_in_background(self._stop_serving())
         if self._blocking is not None:
             self._blocking.close()
@@ -141,7 +154,7 @@ class Embedded:
         registered.cancel()
         if self._hosting.done():
             self._hosting.result()
-        self._hosting.add_done_callback(_told)
+        self._hosting.add_done_callback(_log_failure)
 
     async def _stop_serving(self) -> None:
         if self._host is not None and self._hosting is not None:
@@ -149,7 +162,7 @@ class Embedded:
             await asyncio.wait([self._hosting])
 
 
-def _told(hosting: asyncio.Task[None]) -> None:
+def _log_failure(hosting: asyncio.Task[None]) -> None:
     """Logs the error that ended the hosting, such as a restarted node's refusal. The user's process continues."""
     if not hosting.cancelled() and (error := hosting.exception()) is not None:
         log.error("host.refused reason=%s", error)

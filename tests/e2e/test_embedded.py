@@ -56,6 +56,27 @@ with crdtmesh.embedded("home", data_dir=sys.argv[1]) as mesh:
 """
 
 
+FORKED_EXIT = """
+import atexit, os, signal, sys, crdtmesh
+from crdtmesh.sdk import System, action
+
+system = System("home")
+
+@system.actor("bell")
+class Bell:
+    @action
+    def ring(self, ctx):
+        return "ding"
+
+with crdtmesh.embedded("home", actors=system, data_dir=sys.argv[1]) as mesh:
+    if not (child := os.fork()):
+        signal.alarm(10)
+        atexit.register(os._exit, 0)  # skips gRPC's own cleanup, which does not survive a fork
+        sys.exit()
+    print(os.waitpid(child, 0)[1], mesh.invoke("home", "bell", "ring"))
+"""
+
+
 @SYSTEM.actor("door", state=PNCounter)
 class Door:
     @action
@@ -300,3 +321,18 @@ def test_a_user_without_a_home_is_told_to_name_a_folder(monkeypatch: pytest.Monk
     monkeypatch.setenv("HOME", "/proc/none")  # nobody can make a folder there
     with pytest.raises(StartError, match="can't be used: No such file or directory; name another folder by data_dir"):
         crdtmesh.embedded("home").open()
+
+
+def test_handle_that_is_entered_again_keeps_the_node_running(data: Path) -> None:
+    embedded = crdtmesh.embedded("home", data_dir=data)
+    with embedded:
+        pass
+    with embedded as mesh:
+        mesh.status()
+        assert not embedded._attachment._is_closed.is_set()
+        assert embedded._attachment._connection.fileno() >= 0
+
+
+def test_forked_child_that_leaves_the_block_exits_and_leaves_its_parent_alone(data: Path) -> None:
+    done = subprocess.run([sys.executable, "-c", FORKED_EXIT, data], capture_output=True, text=True, check=False)
+    assert "0 ding\n" == done.stdout, done.stderr
