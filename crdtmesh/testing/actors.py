@@ -6,6 +6,7 @@
         assert 3 == await kit.actor(Order, "anna").place("milk", 2)
 
 Each kit starts empty. It has no timers, consistency levels, policies or other nodes.
+A call returns after the one-way calls that it caused have ended.
 Projections get the events of a call before that call returns, or with concurrent calls, when the last turn has ended.
 """
 
@@ -13,16 +14,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Mapping
 from typing import Any, NamedTuple, TypeVar, overload
 
-from crdtmesh.common.call_metadata import EVENT_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, JOB_METADATA, NOT_INHERITED, WAITING_METADATA
+from crdtmesh.crdts.errors import CrdtError
+from crdtmesh.runtime.definition import INIT_ACTIONS
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
+from crdtmesh.runtime.messaging.workflow_runner import HOPS_MAX
 from crdtmesh.runtime.refusals import for_caller, with_refusal
+from crdtmesh.runtime.turns.results import refusal
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.proxy import ActorProxy
@@ -33,6 +39,7 @@ from crdtmesh.sdk.host.calls import HostCalls
 from crdtmesh.sdk.host.turns import TIMEOUT_DEFAULT_S, Turns
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.testing.actor_states import ActorStates
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
@@ -42,9 +49,11 @@ A = TypeVar("A")
 _HANDLE = 1
 """The handle of every name. One is enough, because each batch has one turn and rebinds its names."""
 
+_ROUTE_FAILED = " ran, and the call that it routed to failed: "
+
 
 class Asked(NamedTuple):
-    """An effect that the kit records instead of running: a delayed call or a broadcast.
+    """An effect that the kit records instead of running: a durable call or a broadcast.
 
     Attributes:
         target: the actor, or the topic.
@@ -55,6 +64,26 @@ class Asked(NamedTuple):
     target: str
     action: str
     value: Any
+
+
+class _Call(NamedTuple):
+    """One call of an action.
+
+    Attributes:
+        argument: the type URL and bytes of the payload.
+        deadline: on the event loop's clock.
+        one_way: the unfinished one-way calls that the test's call has caused. All calls that it causes share this.
+        hops: how many pipes and forwards have led to this call.
+    """
+
+    actor: ActorRef
+    action: str
+    argument: tuple[str, bytes]
+    deadline: float
+    metadata: Mapping[str, str]
+    caller: ActorRef | None
+    one_way: deque[asyncio.Task[None]]
+    hops: int = 0
 
 
 class _Delivery(NamedTuple):
@@ -78,21 +107,30 @@ class ActorTestKit:
         system: the system under test. Calls to other systems raise `UnknownActor`.
 
     Attributes:
-        asked: the delayed calls and broadcasts that turns have requested, in order.
+        asked: the durable calls (with a delay or `keep=True`) and broadcasts that turns have requested, in order.
     """
 
     def __init__(self, system: System) -> None:
         self.asked: list[Asked] = []
         self._system = system
-        users = {name: spec.actor_class() for name, spec in system.actors.items() if not spec.is_template}
-        self._turns = Turns(system, users, _Calls(self), answered=self._hand_out)
+        self._users = {name: spec.actor_class() for name, spec in system.actors.items() if not spec.is_template}
         self._numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[tuple[str, bytes, pb.TurnEffects]]] = {}
-        self._actors: dict[int, ActorRef] = {}  # the actor of each turn in flight
+        self._calls: dict[int, _Call] = {}  # the turns whose callers are waiting
+        self._unanswered: dict[int, ActorRef] = {}  # the turns that the host has got and not answered
+        self._open_turns: Counter[ActorRef] = Counter()  # their number for each actor
+        self._active: set[ActorRef] = set()
+        self._templates: dict[str, str] = {}  # the template of each spawned instance
+        self._states = ActorStates()
         self._type_urls = {0: ""}
         self._places: dict[ActorRef, int] = {}  # the sequence number of each actor's latest event
         self._undelivered: deque[_Delivery] = deque()
         self._is_delivering = False
+
+    @functools.cached_property
+    def _turns(self) -> Turns:
+        """The host. It is created at the first call, because it needs a running event loop."""
+        return Turns(self._system, self._users, _Calls(self), answered=self._hand_out)
 
     @overload
     def actor(self, system: str, name: str, *, parent: str = "", timeout: float | None = None) -> ActorProxy: ...
@@ -138,62 +176,119 @@ class ActorTestKit:
         caller: ActorRef | None = None,
     ) -> tuple[str, bytes]:
         """Makes one call with an encoded payload. Used by `invoke` and by calls between actors."""
-        if actor.system != self._system.name or (actor.parent or actor.name) not in self._system.actors:
-            raise error_for(
-                "unknown_actor", f"{actor} is not an actor of the system {self._system.name!r}", "not_applied"
+        # A call from a turn belongs to the test's call that led to that turn.
+        outer = next((self._calls[each] for each in _waiting(metadata) if each in self._calls), None)
+        one_way = deque() if outer is None else outer.one_way
+        try:
+            result = await self._finish(
+                self._start(_Call(actor, action, (type_url, payload), deadline, metadata or {}, caller, one_way))
             )
-        if any(actor == self._actors.get(int(each.partition("/")[2])) for each in _waiting(metadata)):
+        except CallError:
+            if outer is None:
+                await self._settle(one_way)  # calls that the failed turn made have taken effect
+            raise
+        if outer is None:
+            await self._settle(one_way)
+        return result
+
+    async def _settle(self, one_way: deque[asyncio.Task[None]]) -> None:
+        """Waits for one-way calls and for those that they cause, and then runs the projections."""
+        while one_way:
+            await one_way.popleft()
+        await self._deliver()
+
+    def _resolve(self, actor: ActorRef) -> ActorRef:
+        """Returns an actor's full address, as a node does. A declared name takes precedence over an instance.
+
+        Raises:
+            UnknownActor: there is no such actor or template.
+        """
+        declared = self._system.actors
+        if actor.system == self._system.name:
+            own, template = declared.get(actor.name), declared.get(actor.parent)
+            if own is not None and (not own.is_template or actor.parent in {"", actor.name}):
+                return ActorRef(actor.system, actor.name)
+            if template is not None and template.is_template:
+                self._templates.setdefault(actor.name, actor.parent)
+                return actor
+            if actor.name in self._templates:
+                return ActorRef(actor.system, actor.name, self._templates[actor.name])
+        raise error_for("unknown_actor", f"{actor} is not an actor of the system {self._system.name!r}", "not_applied")
+
+    def _start(self, call: _Call) -> int:
+        """Queues a call, after the actor's `init` if this is its first call. Returns the number of its turn.
+
+        Raises:
+            CallError: the actor is unknown, or the call would deadlock.
+        """
+        actor = self._resolve(call.actor)
+        if any(each in self._calls and actor == self._calls[each].actor for each in _waiting(call.metadata)):
             message = f"actor {actor} waits for this call, which would wait for it in turn"
             raise error_for("invalid_request", message, "not_applied")
+        call = call._replace(actor=actor)
+        if actor not in self._active:
+            self._active.add(actor)
+            spec = self._system.actors[actor.parent or actor.name]
+            self._states.activate(actor, spec)
+            if (init := next((name for name in INIT_ACTIONS if name in spec.actions), None)) is not None:
+                self._send(call._replace(action=init, argument=("", b""), metadata={}, caller=None))
         number = next(self._numbers)
-        self._actors[number] = actor
-        answer = self._waiting[number] = asyncio.get_running_loop().create_future()
-        extra = pb.TurnExtra(turn=number, metadata=metadata)
-        if caller is not None:
-            extra.caller.CopyFrom(_id(caller))
-        names = (pb.Binding(handle=_HANDLE, actor=_id(actor)), pb.Binding(handle=_HANDLE, action=action))
-        batch = pb.TurnBatch(
-            bindings=(*names, pb.Binding(handle=_HANDLE, type_url=type_url)),
-            turn=[number],
-            actor=[_HANDLE],
-            action=[_HANDLE],
-            type_url=[_HANDLE],
-            payload=[payload],
-            extras=[extra],
-        )
-        self._turns.spawn(self._run(batch))
+        self._calls[number] = call
+        self._waiting[number] = asyncio.get_running_loop().create_future()
+        self._turns.spawn(self._run(number, call))
+        return number
+
+    def _send(self, call: _Call) -> None:
+        """Starts a one-way call, whose failure is ignored."""
+
+        async def finish(number: int) -> None:
+            with contextlib.suppress(CallError):
+                await self._finish(number)
+
+        deadline = asyncio.get_running_loop().time() + TIMEOUT_DEFAULT_S
+        with contextlib.suppress(CallError):
+            number = self._start(call._replace(deadline=deadline, hops=0))
+            call.one_way.append(self._turns.spawn(finish(number)))
+
+    async def _finish(self, number: int) -> tuple[str, bytes]:
+        """Waits for a turn, starts its effects, and returns its result or that of its pipe or forward."""
+        call = self._calls[number]
         try:
-            async with asyncio.timeout_at(deadline):
-                found, data, effects = await answer
+            async with asyncio.timeout_at(call.deadline):
+                type_url, payload, effects = await self._waiting[number]
         except TimeoutError:
             self._turns.accept(pb.TurnBatch(cancelled=[number]))
-            raise CallTimeout(f"{action} of {actor} did not answer in time", outcome="unknown") from None
-        except CallError:
-            del self._actors[number]
-            await self._deliver()  # calls that the failed turn made have taken effect
-            raise
+            raise CallTimeout(f"{call.action} of {call.actor} did not answer in time", outcome="unknown") from None
         finally:
-            del self._waiting[number]
-            self._actors.pop(number, None)
-        self._record(actor, action, caller, effects, (type_url, payload))
-        await self._deliver()
+            del self._waiting[number], self._calls[number]
+        self._record(call.actor, call.action, call.caller, effects, call.argument)
         workflow = effects.workflow
+        inherited = {key: text for key, text in call.metadata.items() if key not in {*NOT_INHERITED, JOB_METADATA}}
+        call = call._replace(metadata=inherited, caller=call.actor)
         for effect in workflow.effects:
-            await self._effect(effect.request, actor)
+            self._effect(effect.request, call)
         if workflow.HasField("broadcast"):
             message = workflow.broadcast
             self.asked.append(
                 Asked(message.channel_group, "", payloads.decode(message.value.type_url, message.value.value))
             )
         if workflow.HasField("pipe"):
-            target = ActorRef(actor.system, workflow.pipe.actor, workflow.pipe.register_ref)
-            action, type_url, payload = workflow.pipe.action_name, found, data
-        elif workflow.HasField("forward"):
-            target = ActorRef(actor.system, workflow.forward.actor, workflow.forward.register_ref)
-            action = workflow.forward.action_name
-        else:
-            return found, data
-        return await self.call(target, action, type_url=type_url, payload=payload, deadline=deadline, caller=actor)
+            return await self._route(workflow.pipe, call._replace(argument=(type_url, payload)))
+        return await self._route(workflow.forward, call) if workflow.HasField("forward") else (type_url, payload)
+
+    async def _route(self, route: protocol_pb2.Pipe | protocol_pb2.Forward, call: _Call) -> tuple[str, bytes]:
+        """Passes a call on to another actor. A failure has an unknown outcome, because the first turn took effect."""
+        if call.hops >= HOPS_MAX:
+            message = f"at most {HOPS_MAX} pipes and forwards in a row expected; actor {call.actor} asks for one more"
+            raise error_for("invalid_request", message, "unknown")
+        target = ActorRef(call.actor.system, route.actor, route.register_ref)
+        try:
+            return await self._finish(
+                self._start(call._replace(actor=target, action=route.action_name, hops=call.hops + 1))
+            )
+        except CallError as error:
+            message = str(error) if _ROUTE_FAILED in str(error) else f"actor {call.actor}{_ROUTE_FAILED}{error}"
+            raise error_for(error.code, message, "unknown", getattr(error, "refusal", "")) from None
 
     def _record(
         self,
@@ -229,7 +324,7 @@ class ActorTestKit:
         Raises:
             ProjectionFailed: a handler raised.
         """
-        if self._actors or self._is_delivering:
+        if self._calls or self._is_delivering:
             return
         self._is_delivering = True
         try:
@@ -252,24 +347,42 @@ class ActorTestKit:
         finally:
             self._is_delivering = False
 
-    async def _effect(self, request: protocol_pb2.InvocationRequest, caller: ActorRef) -> None:
-        """Runs a one-way call and ignores its failure. A delayed call is only recorded."""
+    def _effect(self, request: protocol_pb2.InvocationRequest, cause: _Call) -> None:
+        """Starts a one-way call that a turn has requested. A durable call is only recorded."""
         target, value = request.actor.id, request.value
         if request.scheduled_to:
             self.asked.append(Asked(target.name, request.action_name, payloads.decode(value.type_url, value.value)))
             return
-        deadline = asyncio.get_running_loop().time() + TIMEOUT_DEFAULT_S
-        ref = ActorRef(target.system, target.name, target.parent)
-        with contextlib.suppress(CallError):
-            await self.call(
-                *(ref, request.action_name),
-                type_url=value.type_url,
-                payload=value.value,
-                deadline=deadline,
-                caller=caller,
+        metadata = {key: text for key, text in cause.metadata.items() if key != WAITING_METADATA}
+        self._send(
+            cause._replace(
+                actor=ActorRef(target.system, target.name, target.parent),
+                action=request.action_name,
+                argument=(value.type_url, value.value),
+                metadata={**metadata, **request.metadata},
             )
+        )
 
-    async def _run(self, batch: pb.TurnBatch) -> None:
+    async def _run(self, number: int, call: _Call) -> None:
+        """Gives a turn to the host."""
+        actor, (type_url, payload) = call.actor, call.argument
+        extra = pb.TurnExtra(turn=number, metadata=call.metadata)
+        if call.caller is not None:
+            extra.caller.CopyFrom(_id(call.caller))
+        names = (pb.Binding(handle=_HANDLE, actor=_id(actor)), pb.Binding(handle=_HANDLE, action=call.action))
+        batch = pb.TurnBatch(
+            bindings=(*names, pb.Binding(handle=_HANDLE, type_url=type_url)),
+            # While the actor has open turns, an update would overwrite their changes.
+            states=() if self._open_turns[actor] else self._states.take_updates(actor, _HANDLE),
+            turn=[number],
+            actor=[_HANDLE],
+            action=[_HANDLE],
+            type_url=[_HANDLE],
+            payload=[payload],
+            extras=[extra],
+        )
+        self._unanswered[number] = actor
+        self._open_turns[actor] += 1
         self._turns.accept(batch)
         waiting = self._turns.run()
         self._hand_out()
@@ -282,12 +395,28 @@ class ActorTestKit:
             self._type_urls |= {binding.handle: binding.type_url for binding in batch.bindings}
             effects = {each.turn: each for each in batch.effects}
             handles, contents = batch.type_url or [0] * len(batch.turn), batch.payload or [b""] * len(batch.turn)
-            for turn, handle, payload in zip(batch.turn, handles, contents, strict=True):
-                if (answer := self._waiting.get(turn)) is not None and not answer.done():
-                    answer.set_result((self._type_urls[handle], payload, effects.get(turn, pb.TurnEffects())))
+            changes = batch.mutations or [b""] * len(batch.turn)
+            for turn, handle, payload, mutations in zip(batch.turn, handles, contents, changes, strict=True):
+                actor, answer = self._close_turn(turn)
+                try:
+                    self._states.apply(actor, mutations)
+                except CrdtError as error:
+                    if answer is not None:
+                        answer.set_exception(_not_applied(turn, *refusal(error)))
+                else:
+                    if answer is not None:
+                        answer.set_result((self._type_urls[handle], payload, effects.get(turn, pb.TurnEffects())))
             for failed in batch.failures:
-                if (answer := self._waiting.get(failed.turn)) is not None and not answer.done():
-                    answer.set_exception(_error(failed))
+                if (answer := self._close_turn(failed.turn)[1]) is not None:
+                    code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
+                    answer.set_exception(_not_applied(failed.turn, code, with_refusal(failed.message, failed.refusal)))
+
+    def _close_turn(self, turn: int) -> tuple[ActorRef, asyncio.Future[Any] | None]:
+        """Records that a turn was answered. Returns its actor, and its caller's future unless the caller has left."""
+        actor = self._unanswered.pop(turn)
+        self._open_turns[actor] -= 1
+        answer = self._waiting.get(turn)
+        return actor, None if answer is None or answer.done() else answer
 
 
 class _Calls(HostCalls):
@@ -304,17 +433,16 @@ class _Calls(HostCalls):
         return self._kit
 
 
-def _waiting(metadata: Mapping[str, str] | None) -> list[str]:
-    return (metadata or {}).get(WAITING_METADATA, "").split()
+def _waiting(metadata: Mapping[str, str] | None) -> list[int]:
+    """Returns the numbers of the turns that wait for a call."""
+    return [int(each.partition("/")[2]) for each in (metadata or {}).get(WAITING_METADATA, "").split()]
 
 
 def _id(actor: ActorRef) -> actor_pb2.ActorId:
     return actor_pb2.ActorId(system=actor.system, name=actor.name, parent=actor.parent)
 
 
-def _error(failed: pb.TurnFailure) -> CallError:
-    """Converts a turn's failure to the error that its caller gets."""
-    code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
-    words = with_refusal(failed.message, failed.refusal)
-    failure = for_caller(CallFailure(failed.turn, code, Outcome.NOT_APPLIED, words))
+def _not_applied(turn: int, code: ErrorCode, message: str) -> CallError:
+    """Returns the error that the caller of a failed turn gets."""
+    failure = for_caller(CallFailure(turn, code, Outcome.NOT_APPLIED, message))
     return error_for(failure.code.name.lower(), failure.message, "not_applied", failure.refusal)
