@@ -20,6 +20,7 @@ import enum
 import functools
 import json
 import sys
+import types
 from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumented; a test covers it
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
@@ -220,6 +221,8 @@ def _parts_of(value: Any) -> Any:
         return {name: getattr(value, name) for name in names}
     if isinstance(value, dt.date | dt.time):
         return value.isoformat()
+    if kind is types.MappingProxyType:  # such as `ctx.headers`
+        return dict(value)
     if _is_a(value, "uuid", "UUID"):
         return str(value)
     if _is_a(value, "decimal", "Decimal"):
@@ -256,8 +259,20 @@ def _model_parts(model: Any) -> Any:
 @functools.lru_cache(1_024)
 def _model_traits(kind: Any) -> tuple[bool, bool]:
     """Returns whether a model can read the aliases that it writes, and whether it has a `SecretStr` or the like."""
-    uses_aliases = all(item.serialization_alias == item.validation_alias for item in kind.model_fields.values())
-    return uses_aliases, "secret" in repr(kind.__pydantic_core_schema__).lower()
+    schema = kind.__pydantic_core_schema__
+    return _reads_its_aliases(schema), "secret" in repr(schema).lower()
+
+
+def _reads_its_aliases(schema: Any) -> bool:
+    """Whether each field in a Pydantic core schema, at any depth, has the same alias for writing and for reading."""
+    if isinstance(schema, list | tuple):
+        return all(_reads_its_aliases(item) for item in schema)
+    if not isinstance(schema, dict):
+        return True
+    is_field = schema.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
+    if is_field and schema.get("serialization_alias") != schema.get("validation_alias"):
+        return False
+    return all(_reads_its_aliases(item) for item in schema.values())
 
 
 def _with_text_keys(value: Any) -> Any:

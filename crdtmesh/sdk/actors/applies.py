@@ -157,6 +157,14 @@ def _typed_dict_name(appliers: Appliers, event: dict[str, Any]) -> str:
     return names[0]
 
 
+def _is_immutable(event: Any) -> bool:
+    """Whether an event is a frozen dataclass with only scalar fields. May return False for other immutable events."""
+    options = getattr(event, "__dataclass_params__", None)
+    if options is None or not options.frozen or not hasattr(event, "__dict__"):
+        return False
+    return _SCALARS.issuperset(map(type, vars(event).values()))
+
+
 def fold(user: object, appliers: Appliers, state: Any, events: Iterable[Emitted]) -> Any:
     """Applies stored events in order, and returns the resulting state.
 
@@ -228,9 +236,8 @@ class Journal:
             self.folded = self._spare()
         read = applier.read(type_url, payload)
         self.folded = applier.apply(self._user, self.folded, read)
-        # The handler's state and the private copy must not share mutable objects. Decode the event a second time,
-        # unless all its fields are immutable.
-        is_shared = set(map(type, getattr(read, "__dict__", {"": read}).values())) <= _SCALARS
-        after = applier.apply(self._user, state, read if is_shared else applier.read(type_url, payload))
+        # The handler's state and the private copy must not share mutable objects, and the method may have stored the
+        # event itself in the state. The event is therefore decoded a second time, unless it is immutable.
+        after = applier.apply(self._user, state, read if _is_immutable(read) else applier.read(type_url, payload))
         self.emitted.append(Emitted(name, type_url, payload))
         return after

@@ -77,8 +77,10 @@ def action(
         retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
 
     Raises:
-        DefinitionError: `limit` or `retry` is invalid.
+        DefinitionError: `limit` or `retry` is invalid, or the name is not passed by keyword.
     """
+    if isinstance(function, str):
+        raise DefinitionError(f"action: pass the name by keyword: @action(name={function!r:.64})")
     if limit is not None and (not hasattr(limit, "__index__") or not 1 <= limit <= LIMIT_MAX):
         raise DefinitionError(f"action: expected limit=1 to {LIMIT_MAX}, got {limit!r:.64}")
     if retry is not None and not isinstance(retry, Retry):

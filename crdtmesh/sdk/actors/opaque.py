@@ -6,6 +6,7 @@ copy of a state is in `host.opaque_copy`.
 
 from __future__ import annotations
 
+import dataclasses
 import typing
 from typing import Any, Final
 
@@ -19,6 +20,22 @@ _UNSET: Final = object()
 
 class StateUnreadable(ValueError):
     """A stored state doesn't fit the declared class, as after a change of that class. The turn changed nothing."""
+
+
+def unstored_fields(annotation: Any) -> list[str]:
+    """Returns the dataclass fields within a valid state type that are lost when the state is stored, as `Class.field`.
+
+    These are the fields with `init=False`, unless their class has a `__post_init__`, which may compute them.
+    """
+    found, parts = [], list(typing.get_args(annotation))
+    if isinstance(annotation, type) and dataclasses.is_dataclass(annotation):
+        hints = typing.get_type_hints(annotation)
+        for field in dataclasses.fields(annotation):
+            if field.init:
+                parts.append(hints[field.name])
+            elif not hasattr(annotation, "__post_init__"):
+                found.append(f"{annotation.__name__}.{field.name}")
+    return list(dict.fromkeys(found + [name for part in parts for name in unstored_fields(part)]))
 
 
 class OpaqueType:

@@ -50,6 +50,10 @@ class OwnName(str):
         made._action, made._calls = action, calls
         return made
 
+    def __reduce__(self) -> tuple[type[str], tuple[str]]:
+        """Makes copies and pickles plain strings, because the turn's connection cannot be copied."""
+        return str, (str(self),)
+
     @overload
     def __call__(self, system: str, name: str, *, parent: str = "", timeout: float | None = None) -> ActorProxy: ...
     @overload

@@ -19,6 +19,7 @@ from __future__ import annotations
 import functools
 import inspect
 import re
+import warnings
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
@@ -32,7 +33,7 @@ from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
 from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import checking_methods, taking_events
-from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.live.base import LiveState
@@ -55,6 +56,8 @@ class ActionSpec:
         signature: its parameters.
         call: takes the object, the context and the bound arguments in the signature's order.
         is_async: whether `call` returns a coroutine.
+        wraps_async: an `async` method lies under the method's decorators, so a synchronous `call` may return a
+            coroutine too.
         is_stream: whether `call` returns a generator, which yields the responses.
         reads_requests: whether its argument is a stream of requests.
         timer_ms: the period of its timer; None if it has no timer.
@@ -72,6 +75,7 @@ class ActionSpec:
     signature: Signature
     call: Callable[..., Any]
     is_async: bool
+    wraps_async: bool = False
     is_stream: bool = False
     reads_requests: bool = False
     timer_ms: int | None = None
@@ -198,6 +202,8 @@ class System:
         """
         settings = _settings(write, placement, revisions, history)
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
+        for name in unstored_fields(state):
+            warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
         return self._declare(names, options, is_template=unnamed)
 
     def _declare(self, names: tuple[str, ...], options: _Options, *, is_template: bool) -> Callable[[C], C]:
@@ -353,6 +359,8 @@ def _actions_of(actor_class: type) -> Mapping[str, ActionSpec]:
         method = inspect.getattr_static(actor_class, attribute)
         marks = marks_of(getattr(method, "__func__", method))
         if marks is None:
+            if inspect.isfunction(method):
+                _warn_of_hidden_action(actor_class, attribute)
             continue
         name = marks.name or attribute
         if not inspect.isfunction(method):
@@ -366,6 +374,17 @@ def _actions_of(actor_class: type) -> Mapping[str, ActionSpec]:
     if not found:
         raise DefinitionError(f"{actor_class.__name__}: no action; mark its methods with @action")
     return MappingProxyType(found)
+
+
+def _warn_of_hidden_action(actor_class: type, attribute: str) -> None:
+    """Warns if an unmarked method overrides an action, because the action's timers and subscriptions end silently."""
+    base = next((each for each in actor_class.__mro__ if marks_of(vars(each).get(attribute))), None)
+    if base is not None:
+        warnings.warn(
+            f"{actor_class.__name__}.{attribute} overrides an action of {base.__name__} and is not an action itself; "
+            f"repeat the decorators, or remove the action with `{attribute} = None`",
+            stacklevel=4,
+        )
 
 
 def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionSpec:
@@ -387,6 +406,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         signature=signature,
         call=call,
         is_async=inspect.iscoroutinefunction(method),
+        wraps_async=inspect.iscoroutinefunction(inspect.unwrap(method, stop=inspect.iscoroutinefunction)),
         is_stream=is_stream,
         reads_requests=signature.reads_requests,
         timer_ms=marks.timer_ms,

@@ -86,7 +86,7 @@ class ActorRecord:
             return
         kind = self.spec.state
         if isinstance(kind, OpaqueType):
-            self.opaque = OpaqueCopy(kind, self.spec.initial)
+            self.opaque = OpaqueCopy(kind, self.spec.initial, has_history=self.spec.has_history)
         elif kind is not None:
             self.state = kind()
 

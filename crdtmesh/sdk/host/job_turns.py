@@ -12,6 +12,7 @@ import contextvars
 import os
 import threading
 import traceback
+import types
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
@@ -66,7 +67,10 @@ class JobHandlers:
             while limit is not None and self._threads[kind] >= limit:
                 self._thread_ended.clear()
                 await self._thread_ended.wait()
-            return await _outcome(self._start(kind, lambda: call(user, context, *arguments)), context)
+            result = await _outcome(self._start(kind, lambda: call(user, context, *arguments)), context)
+            if type(result) is types.CoroutineType:  # from an `async` method under a synchronous decorator
+                return await self.on_loop(lambda: result)()
+            return result
 
         return run
 

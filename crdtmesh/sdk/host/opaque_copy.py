@@ -21,9 +21,21 @@ class OpaqueCopy:
     The encoded bytes are kept too, to detect changes and to restore the state after a failed turn.
     """
 
-    __slots__ = ("_changed", "_data", "_initial", "_kept_tags", "_spare", "_type", "_type_url", "_value")
+    __slots__ = (
+        "_changed",
+        "_data",
+        "_has_history",
+        "_initial",
+        "_kept_tags",
+        "_sent",
+        "_spare",
+        "_type",
+        "_type_url",
+        "_value",
+    )
 
-    def __init__(self, kind: OpaqueType, initial: tuple[str, bytes]) -> None:
+    def __init__(self, kind: OpaqueType, initial: tuple[str, bytes], *, has_history: bool = False) -> None:
+        self._has_history = has_history
         self._type = kind
         self._initial = initial
         self._type_url, self._data = initial
@@ -32,6 +44,7 @@ class OpaqueCopy:
         # A second copy of the state. A turn's events are applied to it too, to detect changes that bypass `@applies`.
         self._spare: Any = _UNSET
         self._changed: tuple[str, bytes, Any, dict[str, str]] | None = None
+        self._sent = initial  # the state that the last turn left, encoded as it was sent
 
     def load(self, state: actor_pb2.ActorState) -> None:
         """Loads the node's state. If the message has no state, loads the actor's initial state."""
@@ -66,16 +79,22 @@ class OpaqueCopy:
         Raises:
             PayloadError: the handler left a value that is not of the declared class.
         """
-        type_url, data = self._type.encode(value)
+        type_url, data = self._sent = self._type.encode(value)
         tags = dict(tags)
         is_same = (type_url, data) == (self._type_url, self._data)
+        if is_same and value is not self._value:
+            # The handler assigned an equal object, such as a constant. Later turns must not change that object.
+            self._value = _UNSET
         if is_same and tags == self._kept_tags:
-            self._value = value
             return None
         # Decode the new bytes for the next turn. An unreadable state then fails this turn, and the handler cannot
         # change the state later through an object that it kept.
         later = self._value if is_same else self._type.copy(type_url, data)
-        self._changed = (type_url, data, later, tags)
+        # Decoding may convert values, such as an int in a float field. The next turn would take that for a change,
+        # and a history would record it. Without a history it costs one needless write, which is cheaper than encoding
+        # every state twice.
+        compared = self._type.encode(later) if self._has_history and not is_same else self._sent
+        self._changed = (*compared, later, tags)
         message = actor_pb2.ActorState() if target is None else target
         message.SetInParent()
         if tags:
@@ -98,13 +117,13 @@ class OpaqueCopy:
         """
         if journal.is_rebuilt or (journal.folded is UNFOLDED and self._changed is None):
             return
-        after = (self._changed or (self._type_url, self._data))[:2]
-        if journal.folded is UNFOLDED or self._type.encode(journal.folded) != after:
+        if journal.folded is UNFOLDED or self._type.encode(journal.folded) != self._sent:
             raise TypeError(
                 "the state was changed outside of @applies, and a rebuild from its events would lose that: emit an "
                 "event for each change, and let its method depend only on the state and the event"
             )
-        self._spare = journal.folded
+        is_converted = self._changed is not None and self._changed[:2] != self._sent
+        self._spare = _UNSET if is_converted else journal.folded
 
     def commit(self) -> None:
         """Makes the result of the last `change` the current state."""

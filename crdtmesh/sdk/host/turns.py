@@ -311,7 +311,7 @@ class Turns:
                     call = self._as_job(route, call)
                 if tracing.is_on():
                     call = tracing.traced(call, record.spec.name, route.action.name, context.metadata)
-            if route.action.is_async or route.takes_steps:
+            if route.action.is_async or route.action.wraps_async or route.takes_steps:
                 context.calls = self._calls_of(record, turn, context, waiting, timeout_s)
             variables = contextvars.copy_context()
             result = variables.run(call, record.user, context, *arguments)
