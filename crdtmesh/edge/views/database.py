@@ -11,6 +11,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.edge.views.cells import cell_of, native_type, set_field
 from crdtmesh.edge.views.schema import (
     CONVERSION_ERRORS,
     LIMIT_PARAMETER,
@@ -18,10 +19,7 @@ from crdtmesh.edge.views.schema import (
     Table,
     TableSpec,
     ViewSpec,
-    cell_of,
-    native_type,
     parse_message,
-    set_field,
     snake_case,
 )
 
@@ -167,11 +165,10 @@ class Database:
     def _columns(self, view: ViewSpec, kind: Any, cursor: sqlite3.Cursor) -> list[tuple[int, Any, str, type | None]]:
         """Returns the position, field, field name and `native_type` of each column that has a field of its name."""
         if view.method not in self._mappings:
-            fields = {
-                name.lower(): each
-                for each in kind.fields
-                for name in (each.json_name, snake_case(each.name), each.name)
-            }
+            # Later spellings win, so that the column `username` fills the field `username` and not `user_name`.
+            fields = {each.json_name.lower(): each for each in kind.fields}
+            fields |= {each.name.lower(): each for each in kind.fields}
+            fields |= {snake_case(each.name): each for each in kind.fields}
             names = [column[0].lower() for column in cursor.description]
             found = [(index, fields[name]) for index, name in enumerate(names) if name in fields]
             self._mappings[view.method] = [(index, field, field.name, native_type(field)) for index, field in found]

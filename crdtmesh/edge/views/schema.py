@@ -1,39 +1,24 @@
-"""Tables and views as plain values, and the conversion between protobuf messages and SQLite rows."""
+"""Tables and views as plain values, and the SQLite table that holds the states of a projection."""
 
 from __future__ import annotations
 
-import json
 import re
 import sqlite3
-from array import array
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pool import DescriptorPool
-from google.protobuf.json_format import Error, MessageToDict, ParseDict
+from google.protobuf.json_format import Error, ParseDict
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from crdtmesh.common.sqlite_values import quoted, scalar_cell
+from crdtmesh.common.sqlite_values import quoted
+from crdtmesh.edge.views.cells import TIME_COLUMN, add_collations, cell_of, column_type
 from crdtmesh.wire import payloads
 
 CONVERSION_ERRORS: Final = (ArithmeticError, DecodeError, Error, RecursionError, SystemError, TypeError, ValueError)
 """What protobuf raises for a value that does not fit a message."""
-
-_F: Final = FieldDescriptor
-
-# Unsigned 64-bit numbers get no affinity, because SQLite would round the largest of them.
-_AFFINITY: Final = {
-    _F.CPPTYPE_INT32: "INTEGER",
-    _F.CPPTYPE_INT64: "INTEGER",
-    _F.CPPTYPE_UINT32: "INTEGER",
-    _F.CPPTYPE_BOOL: "INTEGER",
-    _F.CPPTYPE_FLOAT: "REAL",
-    _F.CPPTYPE_DOUBLE: "REAL",
-    _F.CPPTYPE_STRING: "TEXT",
-    _F.CPPTYPE_ENUM: "TEXT",
-}
 
 _WORD_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
@@ -109,82 +94,6 @@ def parse_message(kind: Descriptor, type_url: str, data: bytes) -> Message:
     return message
 
 
-def cell_of(message: Message, field: FieldDescriptor) -> Any:
-    """Returns a field as an SQL value. Enums are their names, and messages and repeated fields are JSON."""
-    if field.has_presence and not message.HasField(field.name):
-        return None
-    value = getattr(message, field.name)
-    if field.is_repeated:
-        pool = field.containing_type.file.pool  # type: ignore[union-attr]
-        document = MessageToDict(message, preserving_proto_field_name=True, descriptor_pool=pool)
-        is_map = field.message_type is not None and field.message_type.GetOptions().map_entry
-        return json.dumps(document.get(field.name, {} if is_map else []), ensure_ascii=False)
-    if field.message_type is not None:
-        found: Any = MessageToDict(
-            value, preserving_proto_field_name=True, descriptor_pool=field.message_type.file.pool
-        )
-        # Timestamps and wrappers are scalars in JSON, and can be compared as such.
-        return json.dumps(found, ensure_ascii=False) if isinstance(found, dict | list) else found
-    if field.enum_type is not None:
-        known = field.enum_type.values_by_number.get(value)
-        return value if known is None else known.name
-    if field.cpp_type == _F.CPPTYPE_FLOAT:
-        return _shortest(value)
-    return scalar_cell(value)
-
-
-def _shortest(value: float) -> Any:
-    """Returns the shortest decimal for a 32-bit float, so that 0.1 equals the literal 0.1 in a query."""
-    for digits in range(6, 9):
-        short = float(f"{value:.{digits}g}")
-        if array("f", [short])[0] == value:
-            return scalar_cell(short)
-    return scalar_cell(value)
-
-
-def native_type(field: FieldDescriptor) -> type | None:
-    """Returns the type of the SQL values that can be assigned to a field without `set_field`."""
-    return None if field.is_repeated else _NATIVE.get(field.type)
-
-
-def set_field(message: Message, field: FieldDescriptor, value: Any) -> None:
-    """Sets a field from an SQL value that is not NULL, by protobuf's rules for JSON.
-
-    Raises:
-        ParseError, TypeError, ValueError: the value does not fit the field.
-    """
-    if field.is_repeated or field.message_type is not None:
-        if isinstance(value, str) and value.startswith(("{", "[")) and not _is_text_wrapper(field):
-            value = json.loads(value)
-        elif field.message_type is not None and field.message_type.full_name == "google.protobuf.BoolValue":
-            value = bool(value)
-    elif field.type == _F.TYPE_BOOL and isinstance(value, int):
-        value = bool(value)
-    elif field.type == _F.TYPE_STRING and isinstance(value, int | float):
-        value = str(value)
-    if type(value) is native_type(field):
-        setattr(message, field.name, value)
-    else:
-        pool: Any = message.DESCRIPTOR.file.pool
-        ParseDict({field.name: value}, message, ignore_unknown_fields=True, descriptor_pool=pool)
-
-
-# The Python type that a field of each type takes without conversion.
-_NATIVE: Final[dict[int, type]] = {
-    _F.TYPE_STRING: str,
-    _F.TYPE_BYTES: bytes,
-    _F.TYPE_BOOL: bool,
-    **dict.fromkeys((_F.TYPE_INT32, _F.TYPE_UINT32, _F.TYPE_SINT32, _F.TYPE_FIXED32, _F.TYPE_SFIXED32), int),
-    **dict.fromkeys((_F.TYPE_INT64, _F.TYPE_UINT64, _F.TYPE_SINT64, _F.TYPE_FIXED64, _F.TYPE_SFIXED64), int),
-    _F.TYPE_DOUBLE: float,
-}
-
-
-def _is_text_wrapper(field: FieldDescriptor) -> bool:
-    kind = field.message_type
-    return not field.is_repeated and kind is not None and kind.full_name == "google.protobuf.StringValue"
-
-
 class Table:
     """A projection's table in a database. Its columns are the state's fields, `created_at` and `updated_at`.
 
@@ -203,12 +112,10 @@ class Table:
         self._name = quoted(spec.name)
         self._fields = list(self._kind.fields)
         names = [snake_case(field.name) for field in self._fields]
-        extra = {"created_at": "TEXT", "updated_at": "TEXT"} | ({} if spec.key_field else {"id": "INTEGER"})
+        extra = {"created_at": TIME_COLUMN, "updated_at": TIME_COLUMN} | ({} if spec.key_field else {"id": "INTEGER"})
         self._extra = [name for name in extra if name not in names]
-        types = [
-            *("" if each.is_repeated else _AFFINITY.get(each.cpp_type, "") for each in self._fields),
-            *map(extra.get, self._extra),
-        ]
+        types = [*map(column_type, self._fields), *map(extra.get, self._extra)]
+        add_collations(database)
         columns = [quoted(name) for name in (*names, *self._extra)]
         database.execute(f"CREATE TABLE {self._name} ({', '.join(map('{} {}'.format, columns, types))})")
         for field in spec.indexed:

@@ -18,9 +18,10 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA
 from crdtmesh.edge.views import process
+from crdtmesh.edge.views.cells import row_key
 from crdtmesh.edge.views.declarations import Declarations
 from crdtmesh.edge.views.feed import TableFeed
-from crdtmesh.edge.views.schema import CONVERSION_ERRORS, cell_of, parse_message
+from crdtmesh.edge.views.schema import CONVERSION_ERRORS, parse_message
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.replication.outputs import EntryKey
@@ -255,9 +256,9 @@ class Views:
 
 
 def _page_of(metadata: Mapping[str, str]) -> tuple[int, int] | str:
-    """Returns the number and the size of the requested page, or what is wrong with them.
+    """Returns the number and the size of the requested page, or an error message.
 
-    They are in Spawn's metadata, or in the headers of a call by gRPC or HTTP.
+    Both values are in Spawn's metadata, or in the headers of a call by gRPC or HTTP.
     """
     headers = metadata.get(HEADERS_METADATA, "")
     if '"page' in headers:
@@ -275,7 +276,7 @@ def _page_of(metadata: Mapping[str, str]) -> tuple[int, int] | str:
 def _key_reader(kind: Descriptor, key_field: str) -> Callable[[str, bytes], bytes]:
     def key_of(type_url: str, data: bytes) -> bytes:
         try:
-            key = cell_of(parse_message(kind, type_url, data), kind.fields_by_name[key_field])
+            key = row_key(parse_message(kind, type_url, data), kind.fields_by_name[key_field])
         except CONVERSION_ERRORS:
             return b""  # the query process reports such a state
         return bytes(msgpack.packb(key))
