@@ -18,6 +18,8 @@ _BODY: Final = "google.api.HttpBody"
 _PARAMETER: Final = re.compile(r"\{([^{}]*)\}")
 # How deeply query parameters may name nested fields. A limit is needed because messages may be recursive.
 _DEPTH_MAX: Final = 3
+# Well-known types whose JSON is an object or an array, which a query parameter cannot carry.
+_NOT_IN_QUERIES: Final = frozenset({"Any", "Empty", "ListValue", "Struct"})
 
 _F = FieldDescriptor
 _INTEGERS: Final = {_F.CPPTYPE_INT32, _F.CPPTYPE_UINT32}
@@ -142,7 +144,7 @@ def _enum(kind: EnumDescriptor) -> dict[str, Any]:
 
 
 def _path(binding: Binding) -> tuple[str, list[dict[str, Any]]]:
-    """Returns an OpenAPI path and its parameters. Each is one segment: `{name=shelves/*}` becomes `shelves/{shelf}`."""
+    """Returns an OpenAPI path and a parameter for each wildcard: `{name=shelves/*}` becomes `shelves/{shelf}`."""
     parameters: dict[str, dict[str, Any]] = {}
 
     def parameter(name: str) -> str:
@@ -169,9 +171,9 @@ def _path(binding: Binding) -> tuple[str, list[dict[str, Any]]]:
 
 def _singular(collection: str) -> str:
     """Returns the singular of a collection's name, such as `shelf` for `shelves`."""
-    for several, one in _ENDINGS:
-        if collection.endswith(several):
-            return collection.removesuffix(several) + one
+    for plural, singular in _ENDINGS:
+        if collection.endswith(plural):
+            return (collection.removesuffix(plural) + singular) or collection
     return collection.strip("*{}") or "segment"
 
 
@@ -181,8 +183,11 @@ def _bound(binding: Binding, parameters: Iterable[dict[str, Any]], verb: str, sc
     operation = _operation(method, f"{method.full_name}.{verb}.{binding.template.text}")
     operation["parameters"] = list(parameters)
     if binding.body != "*":
-        named = {*binding.template.fields, binding.body}
-        operation["parameters"] += [each for each in _query(method.input_type, schemas) if each["name"] not in named]
+        operation["parameters"] += [
+            each
+            for each in _query(method.input_type, schemas)
+            if each["name"] not in binding.template.fields and each["name"].partition(".")[0] != binding.body
+        ]
     if binding.takes_bytes:
         operation["requestBody"] = {"content": {"*/*": {}}}
     elif binding.body:
@@ -194,9 +199,13 @@ def _bound(binding: Binding, parameters: Iterable[dict[str, Any]], verb: str, sc
     given = method.output_type if field is None else field.message_type
     if given is not None and given.full_name == _BODY:
         operation["responses"] = _responses(method, None)
+    elif field is None:
+        operation["responses"] = _responses(method, schemas.of(method.output_type))
     else:
+        schema = schemas.field(field)
+        # If the field is unset, the response is `null`.
         operation["responses"] = _responses(
-            method, schemas.of(method.output_type) if field is None else schemas.field(field)
+            method, {"anyOf": [schema, {"type": "null"}]} if field.has_presence else schema
         )
     return operation
 
@@ -226,6 +235,7 @@ def _query(kind: Descriptor, schemas: _Schemas, prefix: str = "", depth: int = 1
     for field in kind.fields:
         inner = field.message_type
         if inner is None or inner.full_name.startswith(GOOGLES):
-            yield {"name": prefix + field.name, "in": "query", "schema": schemas.field(field)}
+            if inner is None or inner.name not in _NOT_IN_QUERIES:
+                yield {"name": prefix + field.name, "in": "query", "schema": schemas.field(field)}
         elif not field.is_repeated and depth < _DEPTH_MAX:
             yield from _query(inner, schemas, f"{prefix}{field.name}.", depth + 1)

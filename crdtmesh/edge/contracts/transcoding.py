@@ -95,6 +95,11 @@ class Binding:
         return OWN_PATHS.get(self.template.text.removeprefix(OWN_PREFIX)) == self.verb
 
     @property
+    def has_nested_body(self) -> bool:
+        """Whether `body` names a nested field, which `google/api/http.proto` does not allow."""
+        return "." in self.body
+
+    @property
     def takes_bytes(self) -> bool:
         """Whether the request body is the raw content of an `HttpBody` rather than JSON."""
         taken = self.method.input_type
@@ -164,7 +169,7 @@ class Transcoding:
         self.files = [file.SerializeToString() for file in files.file]
         self.views = declarations_of(self.pool, self.services, self._option)
         self.unserved = dict(self._unserved(bindings))
-        others = (binding for binding in bindings if not binding.is_nodes)
+        others = (binding for binding in bindings if not (binding.is_nodes or binding.has_nested_body))
         self.bindings = sorted(others, key=lambda each: (each.template.generality, _ORDER.get(each.verb, 1)))
         _check_paths(self.bindings)
 
@@ -365,6 +370,8 @@ class Transcoding:
             if binding.is_nodes:
                 words = f"its HTTP path: {binding.verb} {binding.template.text} is the node's own"
                 yield binding.method.full_name, words
+            elif binding.has_nested_body:
+                yield binding.method.full_name, f"its HTTP path: body must name a top-level field, got {binding.body!r}"
         for service in self.services:
             actor = self._option(service, _ACTOR)
             follows_nobody = actor is not None and actor.kind == Kind.PROJECTION and not actor.subjects

@@ -10,8 +10,11 @@ import pytest
 from click.testing import CliRunner
 
 from crdtmesh.cli.actors.openapi import command
+from crdtmesh.edge.contracts.proto_files import read_protos
+from crdtmesh.edge.contracts.transcoding import Transcoding
 
 pytest.importorskip("openapi_spec_validator")
+import jsonschema
 from openapi_spec_validator import validate
 
 CONTRACT = """
@@ -136,3 +139,44 @@ def test_free_form_messages_are_marked_for_type_generators(tmp_path: Path, kind:
     taken = printed(tmp_path)["paths"]["/Hall/Keep"]["post"]["requestBody"]["content"]["application/json"]["schema"]
 
     assert taken["additionalProperties"] is True
+
+
+def contract(folder: Path, rule: str) -> Transcoding:
+    """Writes and reads a contract whose only method has this HTTP rule."""
+    (folder / "hall.proto").write_text(
+        'syntax = "proto3"; import "google/api/annotations.proto"; import "google/protobuf/struct.proto";'
+        'import "google/protobuf/any.proto"; message Seat { string row = 1; }'
+        "message Place { string name = 1; Seat seat = 2; google.protobuf.Struct notes = 3;"
+        "  google.protobuf.Any extra = 4; google.protobuf.ListValue list = 5; int32 floor = 6; }"
+        f"service Hall {{ rpc Take(Place) returns (Place) {{ option (google.api.http) = {{ {rule} }}; }} }}"
+    )
+    return Transcoding(read_protos(folder))
+
+
+def test_query_lists_neither_fields_of_the_body_nor_free_form_messages(tmp_path: Path) -> None:
+    contract(tmp_path, 'put: "/{name}" body: "seat"')
+
+    assert ["name", "floor"] == [each["name"] for each in printed(tmp_path)["paths"]["/{name}"]["put"]["parameters"]]
+
+
+def test_schema_allows_the_response_for_an_unset_response_body(tmp_path: Path) -> None:
+    files = contract(tmp_path, 'get: "/seat" response_body: "seat"')
+    found = printed(tmp_path)
+    schema = found["paths"]["/seat"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
+
+    validate(found)
+    response = json.loads(files.write(files.bindings[0], "x/Place", b"").body)
+    jsonschema.validate(response, {**schema, "components": found["components"]})
+
+
+def test_parameter_of_a_one_letter_collection_has_a_name(tmp_path: Path) -> None:
+    contract(tmp_path, 'get: "/{name=s/*}"')
+
+    assert "/s/{s}" in printed(tmp_path)["paths"]
+
+
+def test_path_with_a_nested_body_field_is_reported_as_not_served(tmp_path: Path) -> None:
+    files = contract(tmp_path, 'put: "/row" body: "seat.row"')
+
+    assert ["/Hall/Take"] == [*printed(tmp_path)["paths"]]
+    assert "top-level field" in files.unserved["Hall.Take"]
