@@ -269,24 +269,24 @@ class Access:
         try:
             principal = self._principal(authorization, uris)
         except TicketExpired as expired:
-            self._refuse("ticket_expired", host=host, method=method)
+            self.record_refusal("ticket_expired", host=host, method=method)
             raise Forbidden(str(expired), is_expired=True) from None
         if principal is None:
-            self._refuse("unauthenticated", host=host, method=method)
+            self.record_refusal("unauthenticated", host=host, method=method)
             expected = "a ticket or a token" if foreign else "a token or a client certificate"
             why = f": the {foreign} header shows that a web page or a proxy sent this" if foreign else ""
             raise Forbidden(f"{expected} of this cluster expected{why}", is_anonymous=True)
         if principal.role not in METHODS.get(method, _OPERATORS):
-            self._refuse("role", host=host, method=method, caller=str(principal))
+            self.record_refusal("role", host=host, method=method, caller=str(principal))
             raise Forbidden(f"{principal} may not do this; its role does not allow it")
         # Calls to actors count toward the rate in `check_call`, one by one.
         if method not in _CALLS and not self._is_affordable(principal):
-            self._refuse("rate", host=host, method=method, caller=str(principal))
+            self.record_refusal("rate", host=host, method=method, caller=str(principal))
             raise Forbidden(f"more than {self._rate_max} requests in a second", is_too_often=True)
         _CURRENT.set(principal)
 
     def lets(self, method: str) -> bool:
-        """Counts a request toward the caller's rate, and returns whether it is allowed. If not, `enter` says why."""
+        """Counts a request toward the caller's rate, and returns whether it is allowed. Records no refusal."""
         principal = current()
         return principal is LOCAL or (
             principal.role in METHODS.get(method, _OPERATORS) and self._is_affordable(principal)
@@ -298,7 +298,7 @@ class Access:
         Raises:
             Forbidden: always.
         """
-        self._refuse("unauthenticated", method=method)
+        self.record_refusal("unauthenticated", method=method)
         raise Forbidden("a client certificate of this cluster expected")
 
     @property
@@ -319,7 +319,7 @@ class Access:
         """Ends streams whose token was revoked or has expired."""
         for end, principal in list(self._streams.items()):
             if principal.token and self._entry(principal.token) is None:
-                self._refuse("token_ended", caller=str(principal))
+                self.record_refusal("token_ended", caller=str(principal))
                 end()
 
     def spoken_for(self, caller: ActorAddress | None) -> ActorAddress | None:
@@ -341,16 +341,16 @@ class Access:
         """
         principal = current()
         if principal.role not in _CALLERS:
-            self._refuse("role", caller=str(principal), action=action[:64])
+            self.record_refusal("role", caller=str(principal), action=action[:64])
             return Refusal(ErrorCode.FORBIDDEN, f"{principal} may not call actors; its role does not allow it")
         if not self._is_affordable(principal):
-            self._refuse("rate", caller=str(principal), action=action[:64])
+            self.record_refusal("rate", caller=str(principal), action=action[:64])
             return Refusal(ErrorCode.LIMIT_REACHED, f"more than {self._rate_max} calls in a second")
         ticket, template = principal.ticket, ""
         if self.policies or ticket is not None:
             template = template_of(target)
         if ticket is not None and not ticket.allows("call", target.system, state_key(target._replace(parent=template))):
-            self._refuse("ticket", caller=str(principal), action=action[:64])
+            self.record_refusal("ticket", caller=str(principal), action=action[:64])
             return Refusal(ErrorCode.FORBIDDEN, f"the ticket is not for calls to {str(target)[:128]}")
         if not self.policies:
             return None
@@ -359,8 +359,15 @@ class Access:
         reason = self.policies.refusal(attempt, template=template)
         if reason is None:
             return None
-        self._refuse("policy", reason=reason, **describe(attempt))
+        self.record_refusal("policy", reason=reason, **describe(attempt))
         return Refusal(ErrorCode.FORBIDDEN, reason)
+
+    def record_refusal(self, why: str, **fields: str) -> None:
+        """Counts a refusal under the reason `why`, and logs it with these fields at a limited rate."""
+        self.refused[why] += 1
+        if self._log_limit():
+            entry: dict[str, Any] = {"why": why, "suppressed": self._log_limit.suppressed, **fields}
+            logs.event(_LOG, logging.WARNING, "access.refused", **entry)
 
     def counters(self) -> dict[str, int]:
         """Returns the number of refusals since the start, under the names that `status` shows."""
@@ -373,7 +380,7 @@ class Access:
         budget = self._budgets.get(principal)
         if budget is None:
             if len(self._budgets) >= BUDGETS_MAX:
-                self._budgets.clear()  # needs many certificates or tickets; all rate limits restart
+                self._budgets.clear()  # bounds the memory, at the cost of refilling every client's budget
             budget = self._budgets[principal] = _Budget(now_s, self._rate_max)
         return budget.spend(now_s, self._rate_max)
 
@@ -398,9 +405,3 @@ class Access:
             return None
         # A node's certificate is only valid for links. The node's operator can use a token at the endpoints.
         return None if name.role == "node" else Principal(name.role, name.name)
-
-    def _refuse(self, why: str, **fields: str) -> None:
-        self.refused[why] += 1
-        if self._log_limit():
-            entry: dict[str, Any] = {"why": why, "suppressed": self._log_limit.suppressed, **fields}
-            logs.event(_LOG, logging.WARNING, "access.refused", **entry)

@@ -64,6 +64,7 @@ class DocumentAuthorizer:
             else ticket.allows("write", system, key)
         )
         if system == MESH_SYSTEM or not (ticket is None or may_write or ticket.allows("read", system, key)):
+            self._access.record_refusal("ticket", method=METHOD, caller=str(principal))
             raise Forbidden(f"the ticket is not for the document {system}/{key}"[:256])
         return may_write
 

@@ -37,6 +37,7 @@ class TicketsServicer(tickets_pb2_grpc.TicketsServicer):
         rights: frozenset[Right] = frozenset(right for right in get_args(Right) if getattr(request, right))
         for right in rights:
             if caller.role not in METHODS[_NEEDS[right]]:
+                self._access.record_refusal("role", method="crdtmesh.v1.Tickets/Issue", caller=str(caller))
                 words = f"{caller} may not {right}, so there is no ticket for that either"
                 raise Failed(ErrorCode.FORBIDDEN, words)
         ttl_s = request.ttl_s or TTL_S_DEFAULT

@@ -99,7 +99,7 @@ def enter(access: Access, method: str, request: Request, *, is_page: bool = Fals
 
 
 def enter_as(access: Access, method: str, request: Request, *, foreign: str, shown: str = "") -> None:
-    """Like `enter`, if the caller has already determined whether a web page or a proxy sent the request.
+    """Identifies a client and checks its rights, once it is known whether a web page or a proxy sent the request.
 
     Args:
         method: a key of `crdtmesh.edge.access.METHODS`.

@@ -75,3 +75,9 @@ def test_invalid_ticket_is_refused_even_on_loopback(shown: str, words: str) -> N
 def test_ticket_for_something_else_opens_nothing(shown: str) -> None:
     with pytest.raises(Forbidden, match="not for the document notes/letter"):
         admitted(shown)
+
+
+def test_refusal_of_a_ticket_for_another_document_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    with pytest.raises(Forbidden):
+        admitted(ticket("write", key="notes/other"))
+    assert ["access.refused"] == caplog.messages

@@ -1,0 +1,26 @@
+"""The `Tickets` service."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import grpc
+import pytest
+
+from crdtmesh.edge.access import Access
+from crdtmesh.edge.grpc_api.tickets import TicketsServicer
+from crdtmesh.identity.tokens import TokenEntry, hash_of
+from crdtmesh.wire.gen.crdtmesh.v1.tickets_pb2 import IssueTicketRequest
+
+
+def test_readers_request_for_a_write_ticket_is_refused_and_counted():
+    entry = TokenEntry(name="board", role="reader", hash=hash_of("token"), expires_s=100)
+    access = Access("home", tokens=lambda: {entry.hash: entry}, is_open=False, wall_s=lambda: 10.0)
+    context = Mock(abort=AsyncMock(side_effect=grpc.aio.AbortError))
+
+    async def issue():
+        access.enter("crdtmesh.v1.Tickets/Issue", is_local=False, authorization="Bearer token")
+        await TicketsServicer(access).Issue(IssueTicketRequest(keys=["notes/*"], write=True), context)
+
+    with pytest.raises(grpc.aio.AbortError):
+        asyncio.run(issue())
+    assert {"role": 1} == access.refused
