@@ -58,7 +58,10 @@ async def addresses_of(endpoint: Endpoint) -> list[Endpoint]:
     Raises:
         OSError: the name can't be resolved.
     """
-    found = await asyncio.get_running_loop().getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_DGRAM)
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_DGRAM)
+    except UnicodeError:  # a label is empty or too long
+        raise socket.gaierror(socket.EAI_NONAME, "not a valid host name") from None
     return list(dict.fromkeys(Endpoint(str(address[0]), int(address[1])) for *_, address in found))
 
 

@@ -33,3 +33,12 @@ async def test_unresolvable_name_is_reported_each_time_and_logged_once(
     known.clear()
     await seeds.addresses()
     assert 2 == caplog.text.count("discovery.unresolved"), "it was there meanwhile"
+
+
+async def test_name_that_dns_cannot_encode_does_not_hide_the_other_seeds() -> None:
+    failed: list[Endpoint] = []
+    invalid, valid = Endpoint(".mesh.example", 7946), Endpoint("127.0.0.1", 7946)
+    seeds = Seeds([invalid, valid], on_unresolved=lambda endpoint, _: failed.append(endpoint))
+
+    assert [valid] == await seeds.addresses()
+    assert [invalid] == failed
