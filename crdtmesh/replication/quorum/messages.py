@@ -40,7 +40,7 @@ from crdtmesh.replication.agreement.promises import HASH_BYTES, PROMISES_MAX
 from crdtmesh.replication.errors import shown
 from crdtmesh.replication.fields import BINARY, CONTEXT, FLAG, Field, Fields, integer, many
 from crdtmesh.replication.messages import Form, Kind, one_shard
-from crdtmesh.replication.options import KEY_BYTES_MAX, SHARDS_MAX, SYSTEMS_MAX
+from crdtmesh.replication.options import KEY_BYTES_MAX, SHARDS_MAX, SYSTEMS_KNOWN_MAX, SYSTEMS_MAX
 from crdtmesh.replication.state.events import EntryName
 
 NUMBER_MAX: Final = (1 << 60) - 1
@@ -58,7 +58,13 @@ PROMISES_PER_MESSAGE_MAX: Final = 24_576
 
 # Messages in the response to a catch-up request (TELL): one MARK for each system, and one INHERIT for each part of the
 # promises.
-_RESPONSE_MESSAGES_MAX: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
+_RESPONSE_MESSAGES_MAX: Final = SYSTEMS_KNOWN_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 1
+
+# TOLD packs that count and a `VoterStatus` into one integer. Older nodes read only counts below `_SHORT_COUNTS`, which
+# leaves no room for emptied systems. A larger count is multiplied by `_LARGE_COUNT_FACTOR`, so that older nodes reject
+# the message instead of misreading it.
+_SHORT_COUNTS: Final = SYSTEMS_MAX + PROMISES_MAX // PROMISES_PER_MESSAGE_MAX + 2
+_LARGE_COUNT_FACTOR: Final = 1 << 16
 
 # Limit on the (entry, ballot) pairs in one ACCEPT. Each actor that wrote during a flush adds one pair, and the runtime
 # allows no more calls in flight than this.
@@ -285,14 +291,20 @@ def _read_prepare(reader: Reader) -> Read:
 def write_told(writer: Writer, told: Told) -> None:
     """Writes the last message of a catch-up response. The status is packed into the count, so older nodes parse it."""
     writer.integer(told.number)
-    writer.integer(told.marks + told.status * (_RESPONSE_MESSAGES_MAX + 1))
+    if told.marks < _SHORT_COUNTS:
+        writer.integer(told.marks + told.status * _SHORT_COUNTS)
+    else:
+        writer.integer(told.marks * _LARGE_COUNT_FACTOR + told.status)
 
 
 def _read_told(reader: Reader) -> Told:
     told = reader.integer(NUMBER_MAX)
-    status, marks = divmod(
-        reader.integer(len(VoterStatus) * (_RESPONSE_MESSAGES_MAX + 1) - 1), _RESPONSE_MESSAGES_MAX + 1
-    )
+    packed = reader.integer((_RESPONSE_MESSAGES_MAX + 1) * _LARGE_COUNT_FACTOR - 1)
+    marks, status = divmod(packed, _LARGE_COUNT_FACTOR)
+    if marks < _SHORT_COUNTS:
+        status, marks = divmod(packed, _SHORT_COUNTS)
+    if status >= len(VoterStatus):
+        raise CodecError(f"a catch-up response ends with the unknown voter status {status}")
     return Told(told, marks, VoterStatus(status))
 
 
