@@ -57,6 +57,8 @@ class JobEndpoint:
             metadata[JOB_NEW_METADATA] = order.id
         if order.timeout_ms:
             metadata[JOB_TIMEOUT_METADATA] = str(order.timeout_ms)
+        if node.engine.runtime.jobs.find(order.id) is None:
+            order.created_at.add(node.name)
         order.submitted_at.setdefault(node.name, self._scheduler.now_ns)
         type_url, payload = payloads.encode(order.number)
         extra = CallExtra(metadata, None, scheduled_ms=node.engine.agreed_ms() + order.delay_ms)

@@ -47,6 +47,7 @@ class Report:
         generation: how often an operator had retried the job.
         voters: how many the reporting node knew.
         decider: the node whose disk alone may have decided the outcome; empty if a majority must have confirmed it.
+        is_local: the job was accepted and decided without a majority.
         is_provisional: one of the documented limits allows this outcome to be replaced.
     """
 
@@ -56,6 +57,7 @@ class Report:
     generation: int
     voters: int
     decider: str
+    is_local: bool
     is_provisional: bool
 
 
@@ -69,7 +71,8 @@ class Order:
         is_poison: its handler crashes the host.
         work_ms: how long each execution takes; 0 draws a time.
         submitted_at: the nodes that may have received a submission, with the time of the first.
-        accepted_at: those that acknowledged a submission.
+        created_at: the nodes that received a submission while they had no record of the job.
+        accepted_at: the nodes that acknowledged a submission.
         is_cancelled, is_retried: a client has asked for that.
     """
 
@@ -82,6 +85,7 @@ class Order:
     is_poison: bool = False
     work_ms: int = 0
     submitted_at: dict[str, int] = field(default_factory=dict)
+    created_at: set[str] = field(default_factory=set)
     accepted_at: set[str] = field(default_factory=set)
     is_cancelled: bool = False
     is_retried: bool = False

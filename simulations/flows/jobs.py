@@ -194,6 +194,7 @@ class JobWork(Workload):
             generation=job.generation,
             voters=voters,
             decider=job.node if job.is_local or voters <= 2 or job.label.startswith(FAILOVER) else "",
+            is_local=job.is_local,
             is_provisional=self._is_provisional(order, job),
         )
         order.reports.append(report)
@@ -211,6 +212,8 @@ class JobWork(Workload):
         for report in order.reports:
             is_gone = report.decider in wiped or self._unlisted_ns.get(report.decider, -1) >= since_ns
             report.is_provisional |= is_gone or (bool(wiped) and 2 * len(wiped) >= report.voters)
+            # The id may be submitted on the other side of the partition only after this side has reported its outcome.
+            report.is_provisional |= report.is_local and len(order.created_at) > 1
         for each in order.executions:
             first_ns, last_ns = each.began_ns - NOTICE_NS, (each.ended_ns or now_ns) + 2 * NOTICE_NS
             each.was_suspected = any(first_ns <= at_ns <= last_ns for at_ns in self._missed_ns.get(each.node, ()))
