@@ -34,6 +34,7 @@ _REASON_CHARS_MAX: Final = 1_024
 
 # Appended to the reason of a dead letter that is stored without its argument.
 _TOO_LARGE: Final = " (its arguments were too large to store)"
+_TOO_LARGE_IN_0_1: Final = " (too long to be kept with its arguments)"
 
 _ID_METADATA: Final = (CALL_ID_METADATA, JOB_METADATA, OPERATION_METADATA)
 
@@ -57,7 +58,7 @@ class DeadLetter(NamedTuple):
     @property
     def lacks_argument(self) -> bool:
         """Whether the task's argument was too large for a dead letter, so that the task cannot be retried."""
-        return not self.call.payload and self.reason.endswith(_TOO_LARGE)
+        return not self.call.payload and self.reason.endswith((_TOO_LARGE, _TOO_LARGE_IN_0_1))
 
 
 class DeadLetters:

@@ -62,6 +62,14 @@ def test_failed_call_whose_metadata_fills_a_value_becomes_a_dead_letter_under_it
     assert (True, "c1") == (found.lacks_argument, found.call.call_id)
 
 
+def test_dead_letter_that_an_older_release_stored_without_its_argument_is_recognised() -> None:
+    node = Node()
+    failing(node, node.connect(), b"")
+    (found,) = node.runtime.dead_letters
+    older = found._replace(reason=f"{found.reason} (too long to be kept with its arguments)")
+    assert (False, True) == (found.lacks_argument, older.lacks_argument)
+
+
 def test_retry_policy_applies_if_the_remote_host_leaves_before_its_failure_arrives() -> None:
     a, b = Node("a"), Node("b")
     policies = (("fail", RetryPolicy(3, 1_000, 1_000)),)
