@@ -257,7 +257,8 @@ class TaskWork(Workload):
             if len(lease.voters) > 1:
                 book.voters_min = min(book.voters_min, len(lease.voters))
             if len(lease.voters) > 2 and 1 + sum(map(runtime.reaches, lease.voters)) < lease.majority:
-                book.isolated.add(name, *span)
+                # Isolation is evidence against a node, so it must not extend to the next sample like the excuses above.
+                book.isolated.add(name, now_ns - SAMPLE_NS, now_ns)
         self._scheduler.after(SAMPLE_NS, self._sample)
 
     def _is_stalled(self, name: str) -> bool:
