@@ -129,12 +129,17 @@ class QuorumWrites:
             self._sender.confirm(peer, batch, is_refused=True)
 
     def on_lacks(self, peer: str, shard: Shard, lacks: quorum_wire.Lacks) -> None:
-        """Handles LACKS: sends the written entries to a voter that cannot confirm a write because it lacks events."""
-        self._choice.answered(peer)
+        """Handles LACKS: sends the written entries to a voter that cannot confirm a write because it lacks events.
+
+        A voter that needs a transfer of the whole shard cannot confirm soon, so all other voters are asked at once.
+        """
         batch = self._batches.get(lacks.number)
         if batch is not None and batch.shard is shard and peer in batch.asked and peer not in batch.acks:
             missing = batch.events.difference(lacks.applied)
             self._sender.send_entries(peer, shard, lacks.applied, owners_of(shard, missing))
+            if not shard.reaches(lacks.applied):
+                self._choice.late([peer])
+                self._ask(batch, is_wide=True)
 
     # --- the disk, the peers and the voter list
 
@@ -227,9 +232,9 @@ class QuorumWrites:
         else:
             self._kernel.wait(OwnCopy(batch.number))
 
-    def _ask(self, batch: Batch) -> None:
+    def _ask(self, batch: Batch, *, is_wide: bool = False) -> None:
         """Asks further voters to confirm a batch: as many as its level needs, or all if the first were too slow."""
-        is_wide = batch.widen_ns is None
+        is_wide = is_wide or batch.widen_ns is None
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
             self._sender.confirm(peer, batch)

@@ -162,6 +162,32 @@ def test_peer_that_was_slow_is_asked_last() -> None:
     assert [slow] != asked(mesh.take_sent("a"))
 
 
+def test_voter_that_needs_the_whole_shard_does_not_delay_writes() -> None:
+    mesh = voting("abc", options=ReplicationOptions(shards=1, push_interval_ns=1, index_age_ns=10**9, trim_runs_min=1))
+    cut(mesh, "b", "ac")
+    mesh.update("a", LIST, add("missed"))
+    for _ in range(3):
+        mesh.drain()
+        mesh.advance(20)
+    mesh.disconnect("a", "c")
+    mesh.connect("a", "b")  # voters are asked in the order of their links
+    mesh.connect("a", "c")
+
+    mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="first")
+    mesh["a"].sync()
+    (request,) = [message for message in mesh.take_sent("a") if kind_of(message) is wire.Kind.CONFIRM]
+    mesh.deliver("a", request)
+    mesh["b"].flush()
+    (lacks,) = [message for message in mesh.take_sent("b") if kind_of(message) is wire.Kind.LACKS]
+    mesh.deliver("b", lacks)
+    mesh["a"].flush()
+    assert ["c"] == asked(mesh.take_sent("a"))
+
+    mesh.acknowledge("a", LIST, add("eggs"), level="majority", ticket="second")
+    mesh["a"].sync()
+    assert ["c"] == asked(mesh.take_sent("a"))
+
+
 def test_peer_that_confirms_twice_counts_once() -> None:
     mesh = voting("abcde")
     mesh.acknowledge("a", LIST, add("milk"), level="majority", ticket="write")
