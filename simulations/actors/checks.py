@@ -240,6 +240,8 @@ def promised(ask: ActorCall, runs: tuple[TurnRun, ...] | list[TurnRun], history:
         return False
     needed = 1 if ask.actor.name in LOCAL else ask.needed
     lost = {node for node, lost_ns in history.wipes if ask.invoked_ns <= lost_ns}
+    if history.has_second_mesh and needed > 1:
+        return False
     return runs[-1].node not in lost or len(lost) < needed
 
 

@@ -18,6 +18,7 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.actors import CART, NUMBERS
 from simulations.actors.clients import Nodes
+from simulations.clients.history import History
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
 from simulations.world.clocks import MachineClock
@@ -36,8 +37,9 @@ FAILING: Final = 0.01
 class ProjectionWork(Workload):
     """The projection workload of a run."""
 
-    def __init__(self, plan: ActorPlan, mesh: Nodes) -> None:
+    def __init__(self, plan: ActorPlan, mesh: Nodes, history: History) -> None:
         self._mesh = mesh
+        self._history = history
         carts = [ActorAddress(SYSTEM, f"{CART}-{index}", CART) for index in range(plan.ledgers)]
         self._sources = [ActorAddress(SYSTEM, LEDGER), *carts]
 
@@ -73,6 +75,8 @@ class ProjectionWork(Workload):
         return {"actor.told": sum(map(len, _state(nodes[0], READER).values())) if nodes else 0}
 
     def _wrong(self, node: SimulatedNode) -> list[str]:
+        if self._history.has_second_mesh:
+            return []  # the projection may have consumed the events of a state that was then replaced
         told = _state(node, READER)
         return [
             f"{source.name} has done {did} on {node.name}, and the reader was told {told.get(source.name, [])}"

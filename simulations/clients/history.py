@@ -217,6 +217,8 @@ class History:
         calls: in order of their start.
         wipes: (node, time) of each disk loss, which voids the guarantee for updates that only that disk held.
         still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
+        has_second_mesh: most nodes lost their disks, and formed a new mesh because they could not reach the others.
+            When the meshes met, the later write of each single-writer state replaced the earlier write.
         held_up: (node, from, to) of each time that a process was stopped, slowed down, or waited for its disk.
         identities: how many replica ids were made.
         updates: how often an update was applied.
@@ -234,6 +236,7 @@ class History:
     calls: list[Call] = field(default_factory=list)
     wipes: list[tuple[str, int]] = field(default_factory=list)
     still_lost: list[tuple[str, int]] = field(default_factory=list)
+    has_second_mesh: bool = False
     held_up: list[tuple[str, int, int]] = field(default_factory=list)
     identities: int = 0
     updates: int = 0

@@ -154,7 +154,7 @@ class Run:
         if plan.actors is not None:
             found.append(ActorWork(plan.actors, self.cluster, **shared))
             if plan.actors.follows:
-                found.append(ProjectionWork(plan.actors, self.cluster))
+                found.append(ProjectionWork(plan.actors, self.cluster, self.history))
         if plan.tasks is not None:
             found.append(TaskWork(plan, self.cluster, **shared))
         if plan.flows is not None:

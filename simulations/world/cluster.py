@@ -123,7 +123,7 @@ class Cluster:
         self._names: dict[Endpoint, str] = {}
         self._addresses: dict[str, Endpoint] = {}
         self._name_endpoints()
-        self._lost_disks = LostDisks(history)
+        self._lost_disks = LostDisks(history, scheduler, lambda: self.nodes, self.names)
         self._joined: list[str] = []
         self._left: list[str] = []
         self._offered = actors_of(plan.workload) | state_actors(plan.state)
@@ -299,7 +299,7 @@ class Cluster:
             is_done = machine.copy_one_of([self._machines[other] for other in self.names if other != name], self._rng)
         if is_done:
             # Writes that were acknowledged on the old disk may be lost.
-            self._lost_disks.add(name, self.nodes, now_ns=self.scheduler.now_ns)
+            self._lost_disks.add(name)
             machine.damage = kind
         return is_done
 
@@ -467,7 +467,7 @@ class Cluster:
         self._addresses |= {name: machine.endpoint for name, machine in self._machines.items()}
 
     def _lose_disk(self, name: str) -> None:
-        self._lost_disks.add(name, self.nodes, now_ns=self.scheduler.now_ns)
+        self._lost_disks.add(name)
         self._machines[name].wipe()
 
     def _held_up(self, name: str, duration_ns: int) -> None:

@@ -1,9 +1,13 @@
 """Tracks lost disks until their nodes have caught up again."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
 
 from simulations.clients.history import History
 from simulations.world.node import SimulatedNode
+from simulations.world.scheduler import MILLISECOND_NS, Scheduler
+
+SAMPLE_NS: Final = 250 * MILLISECOND_NS
 
 
 class LostDisks:
@@ -11,18 +15,47 @@ class LostDisks:
 
     A disk stops counting as lost when its node has caught up. If that node is down, the disk still counts as lost,
     because the data that it caught up on may not have been synced.
+
+    Args:
+        nodes: returns the nodes that are up.
+        original: the names of the nodes with which the run began.
     """
 
-    def __init__(self, history: History) -> None:
+    def __init__(
+        self,
+        history: History,
+        scheduler: Scheduler,
+        nodes: Callable[[], Mapping[str, SimulatedNode]],
+        original: Collection[str],
+    ) -> None:
         self._history = history
+        self._scheduler = scheduler
+        self._nodes = nodes
+        self._original = frozenset(original)
+        self._is_sampling = False
         self._behind: set[str] = set()
 
-    def add(self, name: str, nodes: Mapping[str, SimulatedNode], *, now_ns: int) -> None:
-        """Notes that a disk is lost; `nodes` are those that are up."""
+    def add(self, name: str) -> None:
+        """Records that a disk is lost."""
+        nodes, now_ns = self._nodes(), self._scheduler.now_ns
         self._behind = {each for each in self._behind if not _has_caught_up(nodes.get(each))}
         self._history.still_lost += [(each, now_ns) for each in sorted(self._behind - {name})]
         self._behind.add(name)
         self._history.wipes.append((name, now_ns))
+        wiped = self._original.intersection(name for name, _ in self._history.wipes)
+        if not self._is_sampling and 2 * len(wiped) > len(self._original):
+            self._is_sampling = True
+            self._scheduler.after(SAMPLE_NS, self._check_for_second_mesh)
+
+    def _check_for_second_mesh(self) -> None:
+        """Records if nodes that have lost their disks form a second mesh, without a node that has the data."""
+        wiped = {name for name, _ in self._history.wipes}
+        for node in self._nodes().values():
+            voters = node.replica.voter_list().voters if _has_caught_up(node) else ()
+            if len(voters) > 1 and wiped.issuperset(voters) and self._original - wiped:
+                self._history.has_second_mesh = True
+                return
+        self._scheduler.after(SAMPLE_NS, self._check_for_second_mesh)
 
 
 def _has_caught_up(node: SimulatedNode | None) -> bool:
