@@ -159,7 +159,8 @@ def test_protobuf_json_conversion_occurs_only_in_known_modules() -> None:
     called = {("transcoding.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
     taken = {("checks.py", name) for name in ("Error", "ParseDict")}
     # Views: a request is converted in the query process, and the node converts only the state that a host returned.
-    viewed = {("schema.py", name) for name in ("Error", "MessageToDict", "ParseDict")}
+    viewed = {("schema.py", name) for name in ("Error", "ParseDict")}
+    viewed |= {("cells.py", name) for name in ("MessageToDict", "ParseDict")}
     assert printed | called | taken | viewed == users
 
 
