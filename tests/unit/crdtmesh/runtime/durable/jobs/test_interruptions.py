@@ -12,7 +12,11 @@ from crdtmesh.runtime.messages import STATE_UNCHANGED, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
 from tests.unit.crdtmesh.runtime.durable.jobs.test_jobs import job, node_with_host, submit
-from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import GRACE_MS, running_at_a
+from tests.unit.crdtmesh.runtime.durable.jobs.test_ownership import (
+    GRACE_MS,
+    accepted_without_a_majority_at_a,
+    running_at_a,
+)
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, TYPE_URL, Node, definition
 
@@ -59,16 +63,7 @@ def test_survivor_of_two_voters_waits_for_the_backoff_of_a_job_that_the_owner_wa
 
 
 def test_job_accepted_without_a_majority_is_taken_over_when_its_owner_is_removed():
-    cluster = Cluster("abcde")
-    for name in "ab":
-        cluster.isolate(name)
-    cluster.link("a", "b")
-    cluster.run(3_000)
-    cluster.submit("a")
-    cluster.run(0)
-    cluster.isolate("a")
-    for name in "cde":
-        cluster.link("b", name)
+    cluster = accepted_without_a_majority_at_a()
     cluster.run(GRACE_MS)
     assert 1 == sum(cluster.started())
     remove_voter(cluster, "a", at="c")

@@ -25,6 +25,21 @@ def running_at_a(names="abc", **options):
     return cluster
 
 
+def accepted_without_a_majority_at_a():
+    """Returns five voters, of which `a` is isolated and has a job that the other four know."""
+    cluster = Cluster("abcde")
+    for name in "ab":
+        cluster.isolate(name)
+    cluster.link("a", "b")
+    cluster.run(3_000)
+    cluster.submit("a")
+    cluster.run(0)
+    cluster.isolate("a")
+    for name in "cde":
+        cluster.link("b", name)
+    return cluster
+
+
 def successor(cluster):
     (name,) = [name for name in "bc" if cluster.turns[name]]
     return name
@@ -363,16 +378,7 @@ def test_repeated_submission_supplies_a_call_that_has_not_reached_the_owner():
 
 
 def test_job_that_an_isolated_voter_has_accepted_is_not_taken_over():
-    cluster = Cluster("abcde")
-    for name in "ab":
-        cluster.isolate(name)
-    cluster.link("a", "b")
-    cluster.run(3_000)
-    cluster.submit("a")
-    cluster.run(0)
-    cluster.isolate("a")
-    for name in "cde":
-        cluster.link("b", name)
+    cluster = accepted_without_a_majority_at_a()
     cluster.run(2 * GRACE_MS)
     cluster.cancel("c")
     cluster.run(2_000)
