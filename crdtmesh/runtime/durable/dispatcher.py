@@ -207,9 +207,7 @@ class Dispatcher:
         self._lease_seen = lease.state, lease.since_ns
         for run in list(self._runs.values()):
             self._recall(run)
-        for name in self._ownership.standing_in:
-            if name not in self._busy:
-                self._ownership.stand_down(name)
+        self._hand_back_idle_queues()
         self._parking.wake_all()
 
     def mesh_entry_changed(self, key: EntryKey) -> None:
@@ -250,6 +248,7 @@ class Dispatcher:
             self._sweep_ns = now_ns + SWEEP_NS
             self.attempts.sweep(SWEEP_MAX, self._is_open)
             self.withhold_ids(())  # only drops expired ids; `_admit` is faster if there are none
+            self._hand_back_idle_queues()
             probed = parking.probe(SWEEP_MAX)
         self._serve_ready()
         return probed
@@ -280,7 +279,7 @@ class Dispatcher:
             return self._kernel.now_ns
         times = [source.next_ns() for source in self._sources.values()]
         times += self.attempts.next_ns(), self._completions.next_ns()
-        if self._parking.has_parked or self.attempts:
+        if self._parking.has_parked or self.attempts or self._ownership.is_standing_in:
             times.append(self._sweep_ns)
         return min([time_ns for time_ns in times if time_ns is not None], default=None)
 
@@ -438,6 +437,16 @@ class Dispatcher:
             del self._busy[name]
             self._ownership.stand_down(name)
             self._parking.wake_queue(name)
+
+    def _hand_back_idle_queues(self) -> None:
+        """Lets the owners resume the queues that this node ran without a majority, and that have nothing in flight.
+
+        The sweep repeats this, because the owners have no timeout. The write may have been refused, and a node that has
+        lost its disk may receive its earlier list of such queues long after it has regained a majority.
+        """
+        for name in self._ownership.standing_in:
+            if name not in self._busy:
+                self._ownership.stand_down(name)
 
     def _forget(self, task: ScheduledCall) -> None:
         self.attempts.forget(task.key)

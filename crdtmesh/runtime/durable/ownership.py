@@ -212,6 +212,11 @@ class Ownership:
         """The queues whose tasks this node has run without a majority, and that it has not yet handed back."""
         return sorted(self._stand_ins.get(self._node, ()))
 
+    @property
+    def is_standing_in(self) -> bool:
+        """Whether this node has run a queue's tasks without a majority, and has not yet handed the queue back."""
+        return bool(self._stand_ins.get(self._node))
+
     def stand_in(self, queue: Queue) -> None:
         """Records that this node is about to run a queue's tasks without a majority. Does nothing if it has a majority.
 
@@ -226,7 +231,7 @@ class Ownership:
 
         Does nothing until this node has a majority again.
         """
-        if self._stand_ins.get(self._node) and self._kernel.lease.is_current:
+        if self.is_standing_in and self._kernel.lease.is_current:
             self._change_stand_in("remove", name, is_listed=True)
 
     # --- with a majority
@@ -351,12 +356,13 @@ class Ownership:
     def _change_stand_in(self, operation: str, name: str, *, is_listed: bool) -> None:
         names = self._stand_ins.setdefault(self._node, set())
         if (name in names) is is_listed:
-            names ^= {name}
             key = EntryKey(MESH_SYSTEM, _STAND_IN_PREFIX + self._node, _STAND_IN_TYPE)
-            with suppress(ReplicationError):  # a read-only node starts nothing, so no owner has to wait for it
+            # If the write is refused, `names` stays unchanged, so that the next call tries again.
+            with suppress(ReplicationError):
                 self._kernel.replica.update(
                     key, [Operation(operation, (name,))], ticket=None, wall_ms=self._kernel.wall_ms
                 )
+                names ^= {name}
 
     def _read_stand_in(self, key: EntryKey) -> None:
         """Refreshes the cached copy of a *stand-in set*: the queues that one node has run without a majority.
