@@ -72,9 +72,22 @@ def _batch_to_proto(batch: WatchBatch, token: str) -> state_pb2.WatchStateRespon
         resume_token=token,
     )
     for event in batch.events:
-        if not is_private(event.key.system, event.key.key):
+        if not (is_private(event.key.system, event.key.key) or _is_unchanged_document(event)):
             _add_event(response, event)
     return response
+
+
+def _is_unchanged_document(event: WatchEvent) -> bool:
+    """Returns True if the stored updates of a Yjs document have changed, but its value has not.
+
+    For example, a redundant update was removed, or a new update waits for its dependencies. The watch reports such
+    events because editors need every update, and because merging the document for each edit would be too slow for them.
+    This stream sends both merged values anyway, so comparing them costs little.
+    """
+    change = event.difference
+    return (
+        isinstance(change, DocumentDifference) and change.old is not None and change.old.whole() == change.new.whole()
+    )
 
 
 def _add_event(response: state_pb2.WatchStateResponse, event: WatchEvent) -> None:
