@@ -18,6 +18,9 @@ from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 RELATIVE_MS_MAX: Final = 10**11
 """A `scheduled_to` below this is a delay, not a timestamp. The value is March 1973, or a delay of three years."""
 
+_NO_DELAY: Final = 1
+"""The `scheduled_to` of a durable call without a delay. The SDKs cannot send 0, which means "not durable"."""
+
 _NO_METADATA: Final[Mapping[str, str]] = MappingProxyType({})
 
 Payload: TypeAlias = (
@@ -64,7 +67,9 @@ def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wal
     system = name.system or request.system.name or system
     parent, register_ref = name.parent, request.register_ref
     scheduled_ms = request.scheduled_to
-    if 0 < scheduled_ms < RELATIVE_MS_MAX:
+    if scheduled_ms == _NO_DELAY:
+        scheduled_ms = wall_ms
+    elif 0 < scheduled_ms < RELATIVE_MS_MAX:
         scheduled_ms += wall_ms
     caller = request.caller if request.HasField("caller") else None
     metadata = request.metadata

@@ -49,9 +49,8 @@ Every key contains a due time. For a call with this suffix, that time is used on
 from a clock that was ahead and would then delay the call. Older nodes treat the suffix as part of the call's name.
 """
 
-# The SDKs send "no delay" as a delay of 1 ms, which the node converts to a due time shortly before it stores the call.
-# So a new call counts as having no delay if its due time lies between `_STORED_WITHIN_MS` ago and `_NO_DELAY_MS` ahead.
-_NO_DELAY_MS: Final = 1
+# The endpoint gives a call without a delay the current time as its due time, shortly before the call is stored. So a
+# new call counts as having no delay if it became due at most this long ago.
 _STORED_WITHIN_MS: Final = 1_000
 
 CANCEL_COMMAND: Final = "\x1fcancel"
@@ -135,7 +134,7 @@ def place_of(at_ms: int, name: str) -> str:
 
 def mark_if_immediate(name: str, at_ms: int, *, now_ms: int) -> str:
     """Returns a durable call's id (`name`). Appends `NO_DELAY_MARK` if the call was requested without a delay."""
-    return name + NO_DELAY_MARK if -_STORED_WITHIN_MS <= at_ms - now_ms <= _NO_DELAY_MS else name
+    return name + NO_DELAY_MARK if 0 <= now_ms - at_ms <= _STORED_WITHIN_MS else name
 
 
 def companion_parts(state: EntryKey, calls: Iterable[DurableCall]) -> list[Part]:

@@ -36,12 +36,6 @@ JOBS_MAX: Final = 100_000
 ANSWERS_BYTES_MAX: Final = 256 * 1024 * 1024
 """The limit on the total size of stored job results. Every node holds them in memory."""
 
-AT_ONCE_MS: Final = 10
-"""A job that is due within this time is stored as having no delay.
-
-The tolerance covers the time between computing a request's due time and storing the job.
-"""
-
 # The numeric options in a submission's metadata: each option's name (for errors and the call's `notes`) and range.
 _NUMBERS: Final = {
     JOB_TTL_METADATA: ("ttl_ms", 1, TTL_MS_MAX),
@@ -79,7 +73,7 @@ class Submissions:
         now_ms = self._kernel.agreed_ms
         asked_ms = max(extra.scheduled_ms, numbers.pop("due_ms", 0), now_ms)
         # A job without a delay is stored with due time 0, so that it is due on every node even if this clock is ahead.
-        at_ms = asked_ms if asked_ms > now_ms + AT_ONCE_MS else 0
+        at_ms = asked_ms if asked_ms > now_ms else 0
         here, priority = self._kernel.placement.node, numbers.pop("priority", 0)
         job = Job(name, actor, action, at_ms, here, asked_ms=asked_ms, due_ms=at_ms, priority=priority)
         known = self._store.find(name)

@@ -209,7 +209,7 @@ def test_call_that_is_due_now_runs_at_once_if_clocks_differ_by_minutes(ahead: st
     hosts = [node.connect(definition(ECHO)) for node in nodes.values()]
     link_voters(*nodes.values())
     nodes[ahead].wall_ms += 300_000
-    nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 1))
+    nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 0))
     nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 120_000))
     deliver(*nodes.values())
     for node in nodes.values():

@@ -11,7 +11,7 @@ from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
 from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
-from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, one
+from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
 HOUR_MS = 3_600_000
 
@@ -22,7 +22,7 @@ def test_call_without_a_delay_runs_after_its_clock_was_set_back(sender, restarts
     node, host = keeping(definition(ECHO), definition(STOCK, "PNCounter"))
     node.wall_ms += HOUR_MS
     if sender == "client":
-        node.call(ECHO, "echo", extra=later(node, 1))
+        node.call(ECHO, "echo", extra=later(node, 0))
     else:
         node.call(STOCK, "increment")
         answer(host, one(host), after=asks(node, ECHO))
@@ -35,6 +35,20 @@ def test_call_without_a_delay_runs_after_its_clock_was_set_back(sender, restarts
     host = node.connect(definition(ECHO))
     node.advance(TRANSIENT_DELAY_MS)
     assert 1 == len(answer_all(host))
+
+
+@pytest.mark.parametrize("sender", ["client", "turn"])
+def test_call_that_is_due_in_one_millisecond_waits_for_it(sender):
+    node, host = keeping(definition(ECHO), definition(STOCK, "PNCounter"))
+    if sender == "client":
+        node.call(ECHO, "echo", extra=later(node, 1))
+    else:
+        node.call(STOCK, "increment")
+        answer(host, one(host), after=workflow(effects=(effect(ECHO, scheduled_ms=node.wall_ms + 1),), route=None))
+    node.advance(0)
+    assert [] == host.take()
+    node.advance(1)
+    assert 1 == len(host.take())
 
 
 def test_delayed_call_runs_soon_after_the_other_voters_clocks_are_set_past_its_time():

@@ -63,6 +63,16 @@ def finish(host: Host, number: int, payload: bytes = b"done") -> None:
     host.answer([(number, TYPE_URL, payload, ())], [])
 
 
+@pytest.mark.parametrize("delay_ms", [1, 10])
+def test_job_with_a_short_delay_does_not_start_early(delay_ms: int) -> None:
+    node, host = node_with_host()
+    node.call(ECHO, "echo", extra=CallExtra({JOB_METADATA: "j1"}, None, scheduled_ms=node.wall_ms + delay_ms))
+    node.advance(delay_ms - 1)
+    assert [] == host.take()
+    node.advance(1)
+    assert 1 == len(host.take())
+
+
 def test_job_stores_its_result() -> None:
     node, host = node_with_host()
     call = submit(node)
