@@ -36,8 +36,8 @@ class AgentConfig:
     join: tuple[Endpoint, ...] = ()
     """Endpoints or DNS names of other nodes.
 
-    While this node is alone, they are resolved and contacted regularly. After that, the resolved addresses that are not
-    members are retried with back-off.
+    While this node is alone, they are resolved and contacted regularly. After that, they are resolved every 30 seconds,
+    and the addresses that are not members are retried with back-off.
     """
     discoveries: tuple[Discovery, ...] = ()
     """Ways to find nodes in addition to the join list."""

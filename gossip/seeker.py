@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from gossip.discovery.candidates import Candidates
-from gossip.discovery.static import Seeds
+from gossip.discovery.static import RESOLVE_INTERVAL_S, Seeds
 from gossip.driver import CoreDriver
 from gossip.identity import Endpoint
 from gossip.outputs import Event, Outgoing
@@ -38,14 +38,19 @@ class Seeker:
         """Periodically contacts the discovered candidates, and also the join list while this node is alone.
 
         Endpoints on the join list also become candidates. If both sides of a partition were restarted, no node is alone
-        and none remembers the other side, so only the list can reconnect them.
+        and none remembers the other side, so only the list can reconnect them. Their addresses may have changed, so a
+        node that is not alone still resolves the list every `RESOLVE_INTERVAL_S`.
         """
         swim, driver = self._swim, self._driver
+        resolve_ns = 0
         while True:
             seeds: list[Endpoint] = []
             if not self._is_leaving():
-                if not any(m.is_present and m.name != swim.local.name for m in swim.members()):
+                is_alone = not any(m.is_present and m.name != swim.local.name for m in swim.members())
+                if is_alone or driver.now_ns() >= resolve_ns:
                     seeds = [seed for seed in await self._seeds.addresses() if seed != swim.local.endpoint]
+                    resolve_ns = driver.now_ns() + int(RESOLVE_INTERVAL_S * 1e9)
+                if is_alone:
                     swim.join(seeds, now_ns=driver.now_ns())
                     driver.flush()
                 self._contact_candidates()
