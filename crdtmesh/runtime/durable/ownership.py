@@ -346,12 +346,12 @@ class Ownership:
 
     def _needs_majority(self, actor: ActorAddress) -> bool:
         declared = ActorAddress(actor.system, actor.parent or actor.name)
+        described = self._instances.described(declared)
+        if described is None or described.state is not StateKind.OPAQUE or described.is_available:
+            return False
+        # Other nodes do not announce the write level, so it is read from a local definition, even if its host has left.
         definition = self._hosts.definition(declared)
-        if definition is not None:
-            is_local = definition.write_level is not None and definition.write_level.is_local
-            return definition.state is StateKind.OPAQUE and not definition.is_available and not is_local
-        offer = self._offers.offer(declared)
-        return offer is not None and offer.state is StateKind.OPAQUE and not offer.is_available
+        return definition is None or definition.write_level is None or not definition.write_level.is_local
 
     def _change_stand_in(self, operation: str, name: str, *, is_listed: bool) -> None:
         names = self._stand_ins.setdefault(self._node, set())
