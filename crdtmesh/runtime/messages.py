@@ -37,6 +37,12 @@ The call's deadline starts with its turn, so time in the mailbox does not count.
 long timeout, and reduces it to its own maximum.
 """
 
+DURABLE_TIMEOUT_BIT: Final = 1 << 31
+"""Set in the timeout of a durable call that is sent to a peer, so that the peer starts the timeout with the turn.
+
+An older node would read the value as a very long timeout, so the bit is set only if all nodes are current.
+"""
+
 NO_PAYLOAD: Final = ""
 """The type URL of a call or reply without payload."""
 

@@ -73,7 +73,7 @@ class Parts:
         self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
-        self.routes = PeerCalls(kernel, self.replies)
+        self.routes = PeerCalls(kernel, self.replies, self.turns.deadlines)
         self.messages.linked = self.routes.reachable
         self.lifecycle = Lifecycle(kernel, self.replies, self.turns, self.responses, self.instances)
         self.router = Router(

@@ -9,7 +9,15 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import CALLER_METADATA
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import LOCAL_CALLER, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure, ReplyColumns, ToPeer
+from crdtmesh.runtime.messages import (
+    DURABLE_TIMEOUT_BIT,
+    LOCAL_CALLER,
+    ONE_WAY_TIMEOUT_MS,
+    CallExtra,
+    CallFailure,
+    ReplyColumns,
+    ToPeer,
+)
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Caller, CallTuple, Peer, Turn
@@ -23,6 +31,7 @@ from crdtmesh.runtime.routing.peer_codec import (
     fits,
     holds,
 )
+from crdtmesh.runtime.turns.deadlines import Deadlines
 from crdtmesh.runtime.turns.replies import Replies
 
 MS_NS: Final = 1_000_000
@@ -46,10 +55,11 @@ class PeerCalls:
         reachable: the peers to which a link is up, in the order in which the links came up.
     """
 
-    def __init__(self, kernel: Kernel, replies: Replies) -> None:
+    def __init__(self, kernel: Kernel, replies: Replies, deadlines: Deadlines) -> None:
         self._calls_max = kernel.options.peer_calls_max
         self._kernel = kernel
         self._replies = replies
+        self._deadlines = deadlines
         self._peers: dict[str, Peer] = {}
         self._dirty: list[Peer] = []
         self.reachable: dict[str, Peer] = {}
@@ -177,33 +187,45 @@ class PeerCalls:
             unsent, peer.unsent = peer.unsent, []
             cancelled, peer.cancelled = peer.cancelled, []
             for batch in _batches(turn for turn in unsent if turn.phase is TurnPhase.QUEUED):
+                calls: list[CallTuple] = []
                 for turn in batch:
                     turn.phase = TurnPhase.DISPATCHED
                     peer.sent[turn.number] = turn
-                messages += _call_messages(peer.name, batch, now_ns)
+                    calls.append(self._hand_over(turn, now_ns))
+                messages += _call_messages(peer.name, calls)
             for start in range(0, len(cancelled), MESSAGE_ITEMS_MAX):
                 payload = encode_calls((), cancelled[start : start + MESSAGE_ITEMS_MAX])
                 messages.append(ToPeer(peer.name, payload, ()))
         return messages
 
+    def _hand_over(self, turn: Turn, now_ns: int) -> CallTuple:
+        """Returns a call as it is sent to a peer: with this node's turn number as its id, and the remaining timeout.
 
-def _outgoing(turn: Turn, now_ns: int) -> CallTuple:
-    """Returns a call as it is sent to a peer: with this node's turn number as its id, and the remaining timeout."""
-    _, address, action, type_url, payload, _, extra = turn.call
-    timeout_ms = ONE_WAY_TIMEOUT_MS if turn.is_one_way else max(1, (turn.deadline_ns - now_ns) // MS_NS)
-    return turn.number, address, action, type_url, payload, timeout_ms, extra
+        A durable call gets its whole timeout, which the peer starts with the turn. This node cannot know when that is,
+        so it extends its own deadline by `timeout_max_ms`. That deadline ends the attempt if the reply is lost.
+        """
+        _, address, action, type_url, payload, timeout_ms, extra = turn.call
+        if turn.is_one_way:
+            timeout_ms = ONE_WAY_TIMEOUT_MS
+        elif extra is not None and extra.is_kept and self._kernel.records_owners:
+            turn.deadline_ns = now_ns + (timeout_ms + self._kernel.options.timeout_max_ms) * MS_NS
+            self._deadlines.add(turn.deadline_ns, turn.number)
+            timeout_ms |= DURABLE_TIMEOUT_BIT
+        else:
+            timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
+        return turn.number, address, action, type_url, payload, timeout_ms, extra
 
 
-def _call_messages(peer: str, batch: list[Turn], now_ns: int) -> list[ToPeer]:
+def _call_messages(peer: str, batch: list[CallTuple]) -> list[ToPeer]:
     """Encodes a batch of calls, halving it until each message is within the size limit.
 
     A batch can be too large because `_batches` estimates sizes from the payloads alone, without names and metadata.
     """
-    payload = encode_calls([_outgoing(turn, now_ns) for turn in batch], ())
+    payload = encode_calls(batch, ())
     if len(payload) > MESSAGE_BYTES_MAX and len(batch) > 1:
         half = len(batch) // 2
-        return _call_messages(peer, batch[:half], now_ns) + _call_messages(peer, batch[half:], now_ns)
-    return [ToPeer(peer, payload, tuple(turn.number for turn in batch))]
+        return _call_messages(peer, batch[:half]) + _call_messages(peer, batch[half:])
+    return [ToPeer(peer, payload, tuple(call[0] for call in batch))]
 
 
 def _batches(turns: Iterable[Turn]) -> Iterable[list[Turn]]:

@@ -23,7 +23,7 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
 from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import COMMANDS, CONFIRM, ONE_WAY_TIMEOUT_MS, CallExtra
+from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
@@ -108,6 +108,8 @@ class Router:
         if terms is not None and (problem := terms_problem(terms)) is not None:
             self._replies.refuse(caller, call_id, ErrorCode.INVALID_REQUEST, problem)
             return None
+        if extra is not None and caller.peer is not None and DURABLE_TIMEOUT_BIT < call[5] < ONE_WAY_TIMEOUT_MS:
+            call = (*call[:5], call[5] - DURABLE_TIMEOUT_BIT, extra._replace(is_kept=True))
         timeout_ms = call[5] or options.timeout_default_ms
         if timeout_ms > options.timeout_max_ms:  # noqa: PLR1730 - `min` costs as much as half of this function
             timeout_ms = options.timeout_max_ms
