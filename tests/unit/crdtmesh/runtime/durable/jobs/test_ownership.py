@@ -395,3 +395,13 @@ def test_owner_adopts_the_outcome_of_an_isolated_node_that_has_cleared_the_call(
     cluster["b"].replica.apply(update, wall_ms=cluster["b"].wall_ms)
     cluster.run(0)
     assert {b"isolated"} == cluster.outcomes()
+
+
+def test_job_restarts_if_its_owner_learns_late_that_it_was_running_before_its_disk_was_lost():
+    cluster = Cluster()
+    cluster.submit("a", delay_ms=3_600_000)
+    cluster.run(2_000)
+    running = cluster.job("b")._replace(run=records.Run(is_running=True), due_ms=0, attempt=1)
+    cluster["b"].replica.apply(Update(records.key_of("j1"), records.operations(running)), wall_ms=cluster["b"].wall_ms)
+    cluster.run(10_000)
+    assert [1, 0, 0] == cluster.started()
