@@ -75,7 +75,7 @@ class Exchange:
 
     def _begin_round(self) -> None:
         """Starts an anti-entropy round, repeats incomplete catch-up requests, and advances the shard transfers."""
-        self._repairer.begin_round(self._event_writer.relay)
+        self._repairer.begin_round(self._event_writer.relay, self._quorum.lease.awaited_peers())
         self._quorum.ask_again()
         self._transfer.advance()
 
@@ -207,6 +207,7 @@ class Exchange:
             self.trimmer.reported(source, shard, theirs)
             self._repairer.catch_up.compared(shard, theirs)
             if not shard.reaches(theirs):
+                self._repairer.reset_backoff()  # the transfer may fail, and only another round repeats it
                 outgoing.begin(source, shard, theirs)
             elif not outgoing.serves(source, shard):
                 reachable.append((shard, theirs))

@@ -130,7 +130,7 @@ def send_the_whole_context_with_a_part(patch: Patch) -> None:
 
 def never_repair(patch: Patch) -> None:
     """Anti-entropy delivers the events of a lost push."""
-    patch.setattr(Repairer, "begin_round", lambda self, relay: self._arm())
+    patch.setattr(Repairer, "begin_round", lambda self, relay, awaited: self._arm())
     patch.setattr(Repairer, "asks_first", lambda self, peer: False)
 
 

@@ -18,7 +18,7 @@ records the events that only B has. If A still lacks B's events one grace period
 that has only A's applied set and no entries.
 
 If pushes are forwarded between neighbours (`push.tree`), rounds back off exponentially until a link changes or an event
-is found missing.
+is found missing. A round that would be skipped still runs if durable work waits for a peer's events (`quorum.lease`).
 """
 
 import hashlib
@@ -114,11 +114,14 @@ class Repairer:
         """Returns True if this node starts the first round on a new link."""
         return self._kernel.node < peer
 
-    def begin_round(self, relay: Relay) -> None:
+    def begin_round(self, relay: Relay, awaited: Sequence[str]) -> None:
         """Starts an anti-entropy round by sending one peer the hashes of this replica's applied events (DIGEST).
 
         A peer that missed pushes is chosen first, and is sent all events that it lacks, even recent ones. If pushes are
         forwarded, the round may be skipped (`_choose_with_backoff`). Also drops the repairs that have timed out.
+
+        Args:
+            awaited: the peers whose events this node is waiting for. If there are any, the round is not skipped.
         """
         outbox, now_ns = self._kernel.outbox, self._kernel.now_ns
         timeout_ns = self._options.repair_timeout_ns
@@ -135,6 +138,8 @@ class Repairer:
             chosen = self._choose_with_backoff(peers, relay) if relay.is_on else self._rng.choice(peers)
             if chosen is not None:
                 self.ask(chosen)
+            elif awaited:
+                self.ask(self._rng.choice(awaited))
 
     def _choose_with_backoff(self, peers: list[str], relay: Relay) -> str | None:
         """Chooses the peer for an anti-entropy round if pushes are forwarded, or None to skip the round.
@@ -180,6 +185,7 @@ class Repairer:
         for name, (shard, peer, events, _) in due.items():
             del self._missing[name]
             if not events.issubset(shard.applied):
+                self.reset_backoff()  # the request may achieve nothing, and only another round repeats it
                 self._kernel.send_body(peer, wire.Kind.REPAIR, self._request(shard), shard.system)
         if self._missing:
             self._kernel.maintenance.arm(

@@ -59,6 +59,7 @@ class OutgoingTransfer(RepairSession):
         oversized: the entry that caused the failure, if it was alone in its chunk.
         awaited: the numbers of the unacknowledged chunks.
         staging: the chunk that is being encoded. The next chunk starts only after it is sent.
+        wants_return: whether the peer is asked to send its copy of the shard afterwards.
     """
 
     __slots__ = (
@@ -69,13 +70,13 @@ class OutgoingTransfer(RepairSession):
         "_offered",
         "_sends_rows",
         "_tails",
-        "_wants_return",
         "awaited",
         "is_failed",
         "is_offered",
         "is_wanted",
         "oversized",
         "staging",
+        "wants_return",
     )
 
     def __init__(
@@ -92,7 +93,7 @@ class OutgoingTransfer(RepairSession):
         self._buckets: deque[tuple[int, deque[int]]] = deque()
         # True if part of the first bucket (group of entries) in `_buckets` was sent in an earlier chunk.
         self._is_split = False
-        self._wants_return = wants_return
+        self.wants_return = wants_return
         # A peer with an empty shard has nothing to merge with. Entries whose events are all too old to be indexed are
         # therefore sent to it in their disk format, which it need not decode.
         self._sends_rows = not theirs
@@ -119,7 +120,7 @@ class OutgoingTransfer(RepairSession):
             unapplied=shard.known.difference(shard.applied),
             low=shard.low,
             sums=pack_bucket_hashes(shard.fingerprints.sums),
-            wants_back=self._wants_return,
+            wants_back=self.wants_return,
         )
         return body_of(shard.table, shard_wire.OFFER.write, offer)
 
@@ -313,22 +314,17 @@ class OutgoingTransfers:
         """Returns True if a transfer of this shard to this peer is queued or in progress."""
         return any(transfer.shard is shard for transfer in self._queues.get(peer, ()))
 
-    def give_up(self, shard: Shard) -> None:
-        """Aborts the outgoing transfers of a shard, because an incoming transfer has changed the shard.
+    def restart(self, shard: Shard) -> None:
+        """Restarts the outgoing transfers of a shard, because an incoming transfer has changed the shard.
 
-        Later anti-entropy rounds restart them. A transfer continues if it is not offered yet, or if its last chunk is
-        already selected.
+        They must not just stop, because a receiver ignores the offers of other peers until its transfer times out. The
+        new offer, which `tick` sends, replaces the old offer there. A transfer continues if it is not offered yet, or
+        if its last chunk is already selected.
         """
-        for peer, queue in list(self._queues.items()):
-            kept = [
-                transfer
-                for transfer in queue
-                if transfer.shard is not shard or not transfer.is_offered or transfer.is_done
-            ]
-            if kept:
-                self._queues[peer] = deque(kept)
-            else:
-                self.forget(peer)
+        for queue in self._queues.values():
+            head = queue[0]
+            if head.shard is shard and head.is_offered and not head.is_done:
+                queue[0] = self._new_transfer(shard, head.theirs, wants_return=head.wants_return)
 
     def forget(self, peer: str) -> None:
         """Aborts all transfers to a peer."""

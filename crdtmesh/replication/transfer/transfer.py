@@ -189,8 +189,8 @@ class Transfer:
         kernel.emit(ShardTaken(shard.system, shard.number, kernel.systems.shards, source, entries, took_ns))
         self._repairer.trimmed(shard)
         self._repairer.reset_backoff()
-        self.outgoing.give_up(shard)
+        self.outgoing.restart(shard)
         self._repairer.catch_up.compared(shard, shard.applied)
         if complete.wants_back:
             self.outgoing.begin(source, shard, shard.applied.copy())
-            self.advance()
+        self.advance()

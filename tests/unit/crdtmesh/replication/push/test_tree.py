@@ -253,6 +253,54 @@ def test_rounds_back_off_while_no_events_are_missing() -> None:
     assert 2 <= digests <= 8
 
 
+def backed_off_with_a_lost_push() -> Mesh:
+    """Returns voters "a" and "b", whose next rounds are over 20 s away. Node "b" lacks an update of "a"."""
+    mesh = quiet("ab", TREE)
+    mesh.enlist(*"ab")
+    mesh.update("a", STOCK, increment())
+    for _ in range(5):
+        mesh.drain()
+        mesh.advance()
+    mesh.drain()
+    mesh.update("a", STOCK, increment())
+    mesh["a"].sync()
+    assert mesh.take_sent("a")
+    for name in "ab":
+        mesh[name].replica._repairer._rounds = 36
+    return mesh
+
+
+def run_for(mesh: Mesh, seconds: int, *, lost: messages.Kind | None = None) -> None:
+    """Lets time pass, and delivers all messages except those of the `lost` kind."""
+    for _ in range(10 * seconds):
+        mesh.advance(0.1)
+        for name in mesh.nodes:
+            mesh[name].sync(now_ns=mesh.now_ns)
+            for message in mesh.take_sent(name):
+                if kind_of(message) is not lost:
+                    mesh.deliver(name, message)
+
+
+@pytest.mark.parametrize(("asker", "peer", "lost"), [("a", "b", "OFFER"), ("b", "a", "OFFER"), ("b", "a", "REPAIR")])
+def test_rounds_continue_after_a_failed_attempt_to_send_missing_events(asker: str, peer: str, lost: str) -> None:
+    mesh = backed_off_with_a_lost_push()
+    mesh.forget_all("a")
+    mesh[asker].replica._repairer.ask(peer)
+    run_for(mesh, 4, lost=messages.Kind[lost])
+    assert [2, 1] == mesh.values(STOCK)
+    run_for(mesh, 12)  # an unanswered offer expires after 10 s
+    assert [2, 2] == mesh.values(STOCK)
+
+
+def test_catch_up_for_durable_work_does_not_wait_for_backed_off_rounds() -> None:
+    mesh = backed_off_with_a_lost_push()
+    lease = mesh["b"].replica.lease
+    lease.want(mesh.now_ns)
+    number = lease.begin_catch_up()
+    run_for(mesh, 6)
+    assert lease.has_caught_up_with(number, ["a"])
+
+
 def test_a_negative_interval_is_refused() -> None:
     with pytest.raises(ValueError, match="push_interval_ns"):
         ReplicationOptions(push_interval_ns=-1)

@@ -234,6 +234,24 @@ def test_transfer_that_resumes_from_another_peer_loses_nothing(chunks: int) -> N
     assert len(keys) == len(list(mesh["c"].replica.entries("shop")))
 
 
+def test_transfer_starts_again_at_once_if_its_sender_receives_the_shard() -> None:
+    # If "b" only stopped sending, "c" would wait for it, and ignore all other offers until the transfer timed out.
+    mesh = Mesh("abc", options=ReplicationOptions(shards=1, repair_chunk_bytes=1))
+    mesh.update("a", STOCK, increment())
+    for key in KEYS[:20]:
+        mesh.update("b", key, add("milk"))
+    for name in "ab":
+        mesh[name].sync()
+        mesh.forget_all(name)
+    mesh.connect("b", "c")
+    until(mesh, messages.Kind.STAGE)
+    mesh.take_sent("b")
+    mesh.connect("a", "b")
+    mesh.drain()
+    assert 1 == mesh.value("c", STOCK)
+    assert all(("milk",) == mesh.value("c", key) for key in KEYS[:20])
+
+
 def test_late_update_does_not_restore_removed_elements() -> None:
     """The sender knows the old event and its removal.
 
