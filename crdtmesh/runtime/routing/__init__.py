@@ -2,7 +2,7 @@
 
 Callers need not know where an actor runs (location transparency, as in Orleans). A remote call goes as follows:
 
-1. The caller's node admits the call and computes its target (`router`, `validation`, `registry.placement`).
+1. The caller's node admits the call and computes its target (`router`, `validation`, `targets`).
 2. That node sends the call to the peer in a batch (`peers`, `peer_codec`).
 3. The peer activates the actor if necessary (`lifecycle`), runs the turn, and sends the reply back.
 

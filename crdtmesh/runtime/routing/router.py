@@ -27,11 +27,12 @@ from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ON
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
-from crdtmesh.runtime.registry.placement import LOCAL, NOWHERE, Place, Site
+from crdtmesh.runtime.registry.placement import Site
 from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Host, Turn
 from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
 from crdtmesh.runtime.state.durable_calls import DurableCall, problem_of
@@ -65,6 +66,7 @@ class Router:
         self._options = kernel.options
         self._placement = kernel.placement
         self._instances = instances
+        self._targets = TargetSelector(kernel.placement, instances, routes)
         self._unplaced = Unplaced(kernel)
         self._live = kernel.live
         self._replies = replies
@@ -267,11 +269,11 @@ class Router:
         if activation is None and self._kernel.awaits_rights(address) and self._unplaced.wait(turn, now_ns):
             return
         host = self._hosts.choose(address) if activation is None else activation.host
-        place = self._where(turn, has_local_host=host is not None, is_active=activation is not None)
+        place = self._targets.where(turn, has_local_host=host is not None, is_active=activation is not None)
         if place.site is Site.PEER:
             self._routes.route(turn, self._routes.peer(place.peer))
         elif place.site is Site.NOWHERE or host is None:
-            if not (_may_wait(turn, place) and self._unplaced.wait(turn, now_ns)):
+            if not (may_wait(turn, place) and self._unplaced.wait(turn, now_ns)):
                 self._place_nowhere(turn, place.peer, now_ns)
         else:
             self._place_here(turn, host, activation, now_ns)
@@ -361,46 +363,6 @@ class Router:
         """Whether this node has a host for an actor, and rendezvous hashing picks this node to run it."""
         return self._hosts.has_host(address) and self._placement.owns(address, self._remote_offers.nodes(address))
 
-    def _where(self, turn: Turn, *, has_local_host: bool, is_active: bool) -> Place:
-        """Returns where a turn should run: here, at a peer, or nowhere for now.
-
-        A call from a peer is never forwarded again. If the two nodes disagree about where the actor runs, either may be
-        wrong, and the call could circle between them.
-        """
-        address = turn.call[1]
-        offering = self._remote_offers.nodes(address)
-        offer = self._instances.described(address)
-        state = StateKind.NONE if offer is None else offer.state
-        is_routed = turn.caller is not None and turn.caller.peer is not None
-        if turn.node and not is_routed:
-            return self._named(turn, has_local_host=has_local_host)
-        if is_routed and (turn.node or state is StateKind.MERGED or is_active or not has_local_host):
-            return LOCAL if has_local_host else NOWHERE
-        if state is StateKind.OPAQUE and turn.tried:
-            # The node that should run the actor declined the call, so the nodes' member lists differ. Wait until they
-            # converge.
-            return Place(Site.NOWHERE, turn.tried[-1])
-        place = self._placement.where(
-            address,
-            state=state,
-            is_available=offer is not None and offer.is_available,
-            has_local_host=has_local_host,
-            offering=[name for name in offering if name not in turn.tried] if turn.tried else offering,
-            reachable=self._routes.reachable,
-        )
-        # A durable call or message for an opaque state has a `guard`, which checks for duplicates. Such a call is never
-        # forwarded, because the guard reads this node's store. If the actor has moved, its new node dispatches the call
-        # itself.
-        is_guarded = turn.call[6] is not None and turn.call[6].guard is not None
-        return NOWHERE if (is_routed and place.site is Site.PEER) or (is_guarded and place != LOCAL) else place
-
-    def _named(self, turn: Turn, *, has_local_host: bool) -> Place:
-        """Returns where a turn runs if its caller has named the node to run it on."""
-        if turn.node == self._placement.node:
-            return LOCAL if has_local_host else NOWHERE
-        is_reachable = turn.node in self._routes.reachable and turn.node not in turn.tried
-        return Place(Site.PEER if is_reachable else Site.NOWHERE, turn.node)
-
     def _place_nowhere(self, turn: Turn, owner: str, now_ns: int) -> None:
         """Fails a turn that has no reachable host. A built-in read of a CRDT state is answered by this node instead."""
         address, action = turn.call[1], turn.call[2]
@@ -487,19 +449,3 @@ def _is_refusal_silent(turn: Turn) -> bool:
     This holds for side effects, messages, and one-way calls that the node has already accepted.
     """
     return turn.is_one_way and (turn.caller is None or turn.caller.id is None or turn.place_until_ns > 0)
-
-
-def _may_wait(turn: Turn, place: Place) -> bool:
-    """Returns True if a call that has no reachable host or peer should wait for one instead of failing.
-
-    A call waits if the node that should run it is known. An accepted one-way call also waits for a host to return,
-    because nobody else would retry it. Any other caller or peer gets an error and decides for itself. A durable call or
-    message for an opaque state never waits, because it is stored and will be retried.
-    """
-    caller, extra = turn.caller, turn.call[6]
-    if extra is not None and extra.guard is not None:
-        return False
-    if caller is None:
-        return turn.is_one_way
-    is_accepted = turn.is_one_way and (caller.is_node or turn.place_until_ns > 0)
-    return bool(place.peer) or (is_accepted and caller.peer is None)
