@@ -26,6 +26,7 @@ from crdtmesh.replication.state.durable_calls import outbox_call_key
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
+from crdtmesh.runtime.durable.cron_cache import CachedBucket, CachedSchedule, is_ahead
 from crdtmesh.runtime.durable.cron_progress import (
     CRON_MARK,
     NO_PROGRESS,
@@ -63,56 +64,7 @@ CLAIM_TIMEOUT_MS: Final = 5_000
 ORPHAN_TIMEOUT_NS: Final = UPGRADE_MS_MAX * MS_NS
 """How long an actor may lack a host on all nodes before the cron schedules that its code declares are removed."""
 
-AHEAD_MS_MAX: Final = 3 * 3_600_000
-"""How far in the future the stored time of a cron schedule's last run may be and still be trusted.
-
-If the clock is set back by less than this, the schedule waits, so no occurrence runs twice. After a larger step, the
-stored time is taken to come from a wrong clock, and the schedule continues from the present time.
-"""
-
 _CLOCK_CHECK_NS: Final = 60_000_000_000
-
-
-class _CachedSchedule:
-    """A cron schedule as this node last read it.
-
-    Attributes:
-        value: the stored bytes.
-        schedule: the decoded schedule, with `last_ms` advanced to its last handled due time.
-        created_ms: the stored time of its creation.
-        reset_ms: when this node noticed that the stored creation time or progress is more than `AHEAD_MS_MAX` in the
-            future. This time is used in place of the wrong time. 0 if both stored times are plausible.
-        due_ms: its next occurrence.
-    """
-
-    __slots__ = ("created_ms", "due_ms", "reset_ms", "schedule", "value")
-
-    def __init__(self, value: bytes, schedule: CronSchedule) -> None:
-        self.value = value
-        self.schedule = schedule
-        self.created_ms = schedule.last_ms
-        self.due_ms = self.reset_ms = 0
-
-
-class _Bucket:
-    """The local copy of a *bucket*, the register that holds the progress of many schedules.
-
-    Its dicts identify a schedule by the hash from `name_in_bucket`.
-
-    Attributes:
-        taken: the stored progress.
-        schedules: the keys of the existing schedules.
-        ended: the progress of removed schedules, which the next write of the register deletes.
-        due: the keys of the schedules with a due occurrence. A dict keeps their order.
-    """
-
-    __slots__ = ("due", "ended", "schedules", "taken")
-
-    def __init__(self) -> None:
-        self.taken: dict[bytes, CronProgress] = {}
-        self.schedules: dict[bytes, EntryKey] = {}
-        self.ended: dict[bytes, CronProgress] = {}
-        self.due: dict[EntryKey, None] = {}
 
 
 def is_cron(key: EntryKey) -> bool:
@@ -151,8 +103,8 @@ class CronSchedules:
         self._owns = owns
         self._is_offered = is_offered
         self._redeclare = redeclare
-        self._known: dict[ActorAddress, dict[EntryKey, _CachedSchedule]] = {}
-        self._buckets: dict[EntryKey, _Bucket] = {}
+        self._known: dict[ActorAddress, dict[EntryKey, CachedSchedule]] = {}
+        self._buckets: dict[EntryKey, CachedBucket] = {}
         # A bucket is a register with the progress of many schedules. `_ready` has the buckets that need a write,
         # because a schedule is due or the value still embeds calls from an earlier write. `_waiting` has the buckets
         # that wait until this node has a majority, and `_taking` those whose write is in flight.
@@ -184,7 +136,7 @@ class CronSchedules:
         known = self._find(key)
         return None if known is None else known.schedule
 
-    def _find(self, key: EntryKey) -> _CachedSchedule | None:
+    def _find(self, key: EntryKey) -> CachedSchedule | None:
         return self._known.get(actor_of(key), {}).get(key)
 
     # --- changes
@@ -199,7 +151,11 @@ class CronSchedules:
                 # of their own, from which they run.
                 self._schedules.schedule_after(key, now_ns=self._kernel.now_ns)
             return
-        known, bucket, name = self._find(key), self._buckets.setdefault(bucket_of(key), _Bucket()), name_in_bucket(key)
+        known, bucket, name = (
+            self._find(key),
+            self._buckets.setdefault(bucket_of(key), CachedBucket()),
+            name_in_bucket(key),
+        )
         if known is not None and known.value == value:
             return
         schedule = schedule_from(value) if isinstance(value, bytes) else None
@@ -213,7 +169,7 @@ class CronSchedules:
         if schedule.times.is_interval:
             self._kernel.replica.require_format(6)
         bucket.schedules[name] = key
-        known = self._known.setdefault(schedule.actor, {})[key] = _CachedSchedule(value, schedule)
+        known = self._known.setdefault(schedule.actor, {})[key] = CachedSchedule(value, schedule)
         self._schedule_next(key, known, bucket.taken.get(name, NO_PROGRESS))
 
     def _stored(self, key: EntryKey) -> tuple[object, tuple[DurableCall, ...]]:
@@ -223,7 +179,7 @@ class CronSchedules:
         return found_in(kept).value, opaque.lineage_of(kept).calls
 
     def _bucket_changed(self, key: EntryKey, taken: dict[bytes, CronProgress]) -> None:
-        bucket = self._buckets.setdefault(key, _Bucket())
+        bucket = self._buckets.setdefault(key, CachedBucket())
         before, bucket.taken = bucket.taken, taken
         for name, each in taken.items():
             schedule = bucket.schedules.get(name) if before.get(name) != each else None
@@ -231,9 +187,9 @@ class CronSchedules:
             if schedule is not None and known is not None:
                 self._schedule_next(schedule, known, each)
 
-    def _schedule_next(self, key: EntryKey, known: _CachedSchedule, taken: CronProgress) -> None:
+    def _schedule_next(self, key: EntryKey, known: CachedSchedule, taken: CronProgress) -> None:
         """Records when a schedule is due next. A schedule without a further occurrence has ended."""
-        last_ms = self._last_ms(known, taken)
+        last_ms = known.last_ms(taken, self._kernel.agreed_ms)
         known.schedule = known.schedule._replace(last_ms=last_ms)
         self._highest_ms = max(self._highest_ms, last_ms)
         self.problems.pop(key, None)
@@ -243,21 +199,6 @@ class CronSchedules:
         else:
             known.due_ms = due_ms
             self._schedules.schedule_at(due_ms, key)
-
-    def _last_ms(self, known: _CachedSchedule, taken: CronProgress) -> int:
-        """Returns the time after which a schedule's next run is due. Stored times from a wrong clock are ignored."""
-        now_ms, times = self._kernel.agreed_ms, [known.created_ms, taken.last_ms]
-        if 0 < taken.last_ms <= now_ms < known.created_ms:
-            # The creation time came from a clock that was ahead, and the schedule has run since. Ignore that time, or
-            # it would pause the schedule.
-            times = [taken.last_ms]
-        valid = [each for each in times if not self._is_ahead(each)]
-        known.reset_ms = 0 if valid == times else min(known.reset_ms or now_ms, now_ms)
-        return max([*valid, known.reset_ms])
-
-    def _is_ahead(self, time_ms: int) -> bool:
-        now_ms = self._kernel.agreed_ms
-        return now_ms > 0 and time_ms > now_ms + AHEAD_MS_MAX  # `now_ms` is 0 while the runtime is constructed
 
     def _reset_progress(self) -> None:
         """Recomputes all due times after the clock was set back, because stored progress may now seem far ahead."""
@@ -387,7 +328,7 @@ class CronSchedules:
 
     def take(self) -> None:
         """Starts the writes that store calls for due occurrences, up to `BUCKETS_IN_FLIGHT_MAX` at once."""
-        if self._is_ahead(self._highest_ms):
+        if is_ahead(self._highest_ms, self._kernel.agreed_ms):
             self._reset_progress()
         while self._ready and len(self._taking) < BUCKETS_IN_FLIGHT_MAX:
             key = next(iter(self._ready))
@@ -423,7 +364,7 @@ class CronSchedules:
         self._ready.update(self._waiting)
         self._waiting.clear()
 
-    def _postpone(self, bucket: _Bucket) -> None:
+    def _postpone(self, bucket: CachedBucket) -> None:
         """Rechecks due cron schedules later, because another node is expected to start them.
 
         Also deletes a schedule that an actor's code declares, if that actor has had no host for a day.
@@ -434,7 +375,7 @@ class CronSchedules:
             if (known := self._find(key)) is not None:
                 self._remove_if_orphaned(key, known.schedule)
 
-    def _take(self, key: EntryKey, bucket: _Bucket) -> None:
+    def _take(self, key: EntryKey, bucket: CachedBucket) -> None:
         """Stores the calls of due cron schedules, atomically with the schedules' progress in the register `key`.
 
         If a schedule has missed several due times, only the latest gets a call. No call is made while the schedule's
@@ -455,11 +396,11 @@ class CronSchedules:
                 continue
             schedule, name = known.schedule, name_in_bucket(schedule_key)
             progress = taken.get(name, NO_PROGRESS)
-            tick_ms = schedule.times.latest(self._last_ms(known, progress), self._kernel.agreed_ms)
+            tick_ms = schedule.times.latest(known.last_ms(progress, self._kernel.agreed_ms), self._kernel.agreed_ms)
             if tick_ms is None:
                 self._schedule_next(schedule_key, known, progress)
                 continue
-            call_ms = 0 if self._is_ahead(progress.call_ms) else progress.call_ms
+            call_ms = 0 if is_ahead(progress.call_ms, self._kernel.agreed_ms) else progress.call_ms
             if not self._is_in_flight(key, schedule_key, call_ms):
                 outbox_calls.append(schedule.call(tick_ms))
                 size_bytes += len(schedule.payload)
