@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from reference.markdown import callables, table
-from simulations.runs.plan import FAULTS
+from simulations.runs.fault_kinds import FAULTS
 from tests.hosts.matrix import NETWORKS, PROCESSES
 
 CHECKERS: Final = {

@@ -5,8 +5,8 @@ from collections import Counter
 from typing import Any, Final
 
 from simulations.pictures.trace_file import named_calls
+from simulations.runs.fault_kinds import FAULT_KINDS
 from simulations.runs.marks import MARKS
-from simulations.runs.plan import FAULT_KINDS
 from simulations.runs.rerun import replay_command
 from simulations.runs.run import RunOptions, RunResult
 from simulations.world.scheduler import SECOND_NS

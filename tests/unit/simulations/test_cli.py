@@ -7,8 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 import simulations.__main__ as cli
+from simulations.runs.fault_kinds import FAULT_KINDS
 from simulations.runs.marks import MARKS
-from simulations.runs.plan import FAULT_KINDS
 from simulations.runs.report import Report
 from simulations.runs.run import RunOptions, RunResult
 from simulations.runs.workers import attempt
