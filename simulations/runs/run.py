@@ -41,6 +41,7 @@ from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
 from simulations.tasks.workload import TaskWork
 from simulations.world.cluster import Cluster
+from simulations.world.inspection import all_reports, digests, final_states, have_applied_the_same, member_tables
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, SeedStreams
 from simulations.world.trace import Observer, Trace
 from simulations.world.workloads import Workload
@@ -354,9 +355,9 @@ class Run:
             yield "a call is not answered"
         yield from stops_answered(self.history, ())
         # Equal bytes are not enough: a node may lack an event that was later overwritten.
-        if not cluster.have_applied_the_same():
+        if not have_applied_the_same(cluster):
             yield "nodes have applied different events"
-        yield from unexpected_members(cluster.member_tables(), running=cluster.nodes)
+        yield from unexpected_members(member_tables(cluster), running=cluster.nodes)
         yield from self._unknown_offers()
         if len(cluster.nodes) == len(cluster.names):
             # Work that only a stopped node knows about cannot finish until that node is back.
@@ -366,7 +367,7 @@ class Run:
             return
         for reader in self.readers:
             yield from reader.unwell()
-        if len(cluster.digests()) > 1:
+        if len(digests(cluster)) > 1:
             yield "nodes hold different bytes"
 
     def _unknown_offers(self) -> Iterator[str]:
@@ -399,7 +400,7 @@ class Run:
         if is_forged:
             # Peers are trusted, so a message with flipped bits may be valid but false.
             failures = [text for text in failures if not may_be_forged(text)]
-        finals = self.cluster.final_states()
+        finals = final_states(self.cluster)
         self.history.ended_ns = self.scheduler.now_ns
         self.history.clocks_erred = any(self.counts[kind] for kind in ("clock_jump", "clock_drift", "clock_freeze"))
         self.history.clocks_jumped = bool(self.counts["clock_jump"])
@@ -407,13 +408,13 @@ class Run:
             failures += check_conduct(self.history, finals)
         else:
             failures += check_all(self.history, finals) + check_members(self.history)
-            failures += [f"alarms: {text}" for text in unexpected_alarms(self.cluster.all_reports())]
-        reports = self.cluster.all_reports()
+            failures += [f"alarms: {text}" for text in unexpected_alarms(all_reports(self.cluster))]
+        reports = all_reports(self.cluster)
         for work in self.workloads:
             failures += [] if is_forged else work.verdict(was_peaceful=was_peaceful)
             reports.update(work.counted())
         if was_peaceful:
-            unexpected = unexpected_in_peace(self.history, self.cluster.all_reports())
+            unexpected = unexpected_in_peace(self.history, all_reports(self.cluster))
             failures += [f"peace: {text}" for text in unexpected]
         return RunResult(
             seed=self.plan.seed,

@@ -14,8 +14,7 @@ from crdtmesh.replication.state.key_rules import KeyRules
 from crdtmesh.runtime.options import RuntimeOptions
 from gossip.config import SwimConfig
 from gossip.identity import Endpoint
-from gossip.messages import MemberState
-from simulations.clients.history import Call, FinalState, History, Outcome, Restored
+from simulations.clients.history import Call, History, Outcome, Restored
 from simulations.clients.state_clients import state_actors
 from simulations.clients.watchers import Reader
 from simulations.clients.workload import SYSTEM, Done, actors_of, is_brief
@@ -416,34 +415,9 @@ class Cluster:
 
     # --- inspection
 
-    def member_tables(self) -> dict[str, dict[str, MemberState]]:
-        """Returns the membership table of each running node."""
-        return {name: node.gossip.table() for name, node in self.nodes.items()}
-
-    def digests(self) -> set[tuple[bytes, ...]]:
-        """Returns the distinct digests of the running nodes, each covering all systems."""
-        systems = sorted({system for node in self.nodes.values() for system in node.replica.systems()})
-        return {tuple(node.replica.digest(system) for system in systems) for node in self.nodes.values()}
-
-    def have_applied_the_same(self) -> bool:
-        """Whether all running nodes have applied the same events of the system that clients write to."""
-        applied = [applied_of(node.replica, SYSTEM) for node in self.nodes.values()]
-        return all(each == applied[0] for each in applied)
-
-    def all_reports(self) -> Counter[str]:
-        """Returns the counts of all core reports, including those of running processes."""
-        total = Counter(self.reports)
-        for node in self.nodes.values():
-            total.update(node.counted())
-        return total
-
     def starts(self) -> int:
         """How many processes of nodes were started."""
         return sum(machine.starts for machine in self._machines.values())
-
-    def final_states(self) -> list[FinalState]:
-        """Returns the state of each running node."""
-        return [node.final_state() for node in self.nodes.values()]
 
     # --- inside
 
