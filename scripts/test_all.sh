@@ -17,6 +17,8 @@ COMPILED_TESTS=(
     tests/unit/crdtmesh/edge/documents/test_messages.py
     tests/unit/crdtmesh/wire
     tests/unit/crdtmesh/edge/adapters
+    # The simulator's record of cron claims relies on how compiled code treats a subclass of dict.
+    tests/simulation/test_actors.py::test_every_schedule_occurrence_runs_without_faults
     # The first test expects a message that compiled code shortens; the second patches a constant that is compiled in.
     --deselect tests/unit/crdtmesh/crdts/test_wrong_use.py::test_replica_id_that_is_text_says_how_to_make_bytes
     --deselect tests/property/test_crdts_codec.py::test_positions_that_share_more_than_their_bytes_warrant_are_refused

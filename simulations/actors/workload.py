@@ -1,25 +1,22 @@
 """The workload of actors with one activation in one run: clients, hosts, the sampler of activations, final states."""
 
 import random
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping
 from typing import Any, Final
 
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
-from crdtmesh.runtime.durable.cron_progress import actor_of
 from crdtmesh.runtime.durable.timer_registry import registration_key
-from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.kernel import Need
 from crdtmesh.runtime.state import opaque_state as opaque
-from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler
 from simulations.actors.actors import CHIME, CLOCK, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
 from simulations.actors.checks import Finals, check_actors, check_in_peace, claimed_ticks_run, outbox_calls_run
+from simulations.actors.claims import watch_claims
 from simulations.actors.clients import ActorClient, CallEndpoints, Nodes
 from simulations.actors.events import EventSampler, told
 from simulations.actors.history import ActorHistory, FinalActor, TimerRun
@@ -75,34 +72,16 @@ class ActorWork(Workload):
         ActivationSampler(mesh, scheduler=scheduler, book=self.book, history=history)
 
     def opened(self, node: SimulatedNode) -> None:
-        """Starts recording the activations of a node that has just started."""
+        """Starts recording the activations and cron claims of a node that has just started."""
 
         def activated(definition: ActorDefinition, now_ns: int) -> None:
             begun = self.book.activations.setdefault((node.name, definition.address.name), [])
             begun.append(self._scheduler.now_ns)
 
-        crons = node.engine.runtime.crons
-        write = crons.write
+        def claimed(due_ms: int) -> None:
+            self.book.ticks.append((self._scheduler.now_ns, due_ms // 1_000))
 
-        def writing(
-            key: EntryKey,
-            before: bytes | None,
-            after: bytes | None,
-            outbox_calls: Sequence[DurableCall] = (),
-            *,
-            done: Callable[[CallFailure | str], None],
-        ) -> None:
-            """Records the actor `chime`'s cron occurrences whose claim a majority confirmed, and that got a call."""
-
-            def told(answer: CallFailure | str) -> None:
-                if answer == STATE_CHANGED and actor_of(key).name == CHIME:
-                    self.book.ticks += [(self._scheduler.now_ns, call.at_ms // 1_000) for call in outbox_calls]
-                done(answer)
-
-            write(key, before, after, outbox_calls, done=told)
-
-        with suppress(AttributeError):  # compiled cores can't be patched; only plain runs check this
-            crons.write = writing  # type: ignore[method-assign]
+        watch_claims(node.engine.runtime, CHIME, claimed)
         callbacks = node.engine.runtime._kernel.callbacks  # private, as in `activations`
         callbacks[Need.ACTIVATED] = (*callbacks[Need.ACTIVATED], activated)
 

@@ -179,7 +179,7 @@ PLANTED: Sequence[Planted] = (
     Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=58),
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
-    Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=3),
+    Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=5),
     Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=10),
 )
 """One for each of the rules that `tests/property/kept_call_model.py` has."""

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from crdtmesh.runtime.durable.cron_schedules import CronSchedules
 from simulations.actors.plan import with_actors
 from simulations.blackbox.promises import chosen
 from simulations.planted.actors import mesh_is_split
@@ -36,6 +37,19 @@ def test_every_schedule_occurrence_runs_without_faults() -> None:
     result = execute(plan)
     assert [] == result.failures
     assert 19 == result.reports["actor.ticks"]
+
+
+def test_claims_are_recorded_if_methods_of_cores_cannot_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Compiled cores behave this way. A run waits for the claimed occurrences, so it would end earlier without them."""
+
+    def set_unless_method(self: CronSchedules, name: str, value: object) -> None:
+        if name in vars(CronSchedules):
+            raise AttributeError(f"{name} is read-only")
+        object.__setattr__(self, name, value)
+
+    monkeypatch.setattr(CronSchedules, "__setattr__", set_unless_method)
+    plan = with_actors(RunPlan(seed=1, nodes=1, faulty_ns=4_000_000_000), ActorPlan(asking=0.5, clients=1))
+    assert execute(plan).reports["actor.ticks"] > 0
 
 
 def test_all_workloads_run_together_without_faults() -> None:
