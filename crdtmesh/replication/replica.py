@@ -35,12 +35,13 @@ from crdtmesh.replication.log.loader import load_rows
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offload_policy import OffloadPolicy
 from crdtmesh.replication.offloaded_messages import OffloadedMessages
-from crdtmesh.replication.options import PEERS_MAX, ReplicationOptions
+from crdtmesh.replication.options import PEERS_MAX, SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey, EventRun, Explanation, Outgoing, RightsWanted
 from crdtmesh.replication.outputs import Event as OutputEvent
 from crdtmesh.replication.push.tree import RelayBatch
 from crdtmesh.replication.quorum.expiry_polls import Poll, Polls
 from crdtmesh.replication.quorum.expiry_removal import ExpiryRemoval
+from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.quorum.quorum import Quorum
 from crdtmesh.replication.quorum.session_tokens import Tokens
 from crdtmesh.replication.quorum.voter_registrations import VoterList
@@ -118,6 +119,8 @@ class Replica:
         self.bootstrap: Final = self._quorum.bootstrap
         self.lease: Final = self._quorum.lease
         self._updates.agreed_ms = lambda wall_ms: self.lease.clock.median_ms(kernel.now_ns, wall_ms)
+        self._updates.has_majority = lambda: self.lease.state is LeaseState.CURRENT
+        self._next_clock_reading_ns = now_ns
         self.ids_now_ms: Final = self._updates.ids_now_ms
         self._tokens: Final = Tokens(kernel)
         self._polls: Final = Polls(kernel, self._quorum, self._expiry)
@@ -735,6 +738,9 @@ class Replica:
         kernel.now_ns = kernel.tick_ns = now_ns
         kernel.wall_ms = wall_ms
         self._expiry.advance(wall_ms, now_ns)
+        if now_ns >= self._next_clock_reading_ns:
+            self._next_clock_reading_ns = now_ns + SECOND_NS
+            self.ids_now_ms(wall_ms)  # a jump shows only against an earlier reading, so read even while no id is used
         if wall_ms >= self._expiry.due_ms or wall_ms >= self._polls.due_ms:
             self._removal.tick(wall_ms)
         while now_ns >= kernel.timers.due_ns and (timer := kernel.timers.pop_due(now_ns)) is not None:

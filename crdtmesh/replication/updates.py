@@ -30,6 +30,7 @@ from crdtmesh.replication.state.entry import Entry, Snapshot
 from crdtmesh.replication.state.entry_sizes import require_room
 from crdtmesh.replication.state.events import EntryName, Event
 from crdtmesh.replication.state.expiry import INSIDE_MS, NO_EXPIRY_MS, Expiry, checked_ttl, expiry_key, writing
+from crdtmesh.replication.state.id_clock import IdClock
 from crdtmesh.replication.state.operation_sizes import size_of
 from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import require_batch, require_name
@@ -56,13 +57,17 @@ class Updates:
         self.companions_of: Callable[[EntryKey], Sequence[EntryKey]] = lambda _: ()
         # Converts a reading of the local wall clock to the median of the voters' clocks.
         self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
+        # Returns whether that median includes a majority of the voters.
+        self.has_majority: Callable[[], bool] = lambda: True
+        self._id_clock: Final = IdClock(kernel.now_ns)
 
     def ids_now_ms(self, wall_ms: int) -> int:
         """Returns the current time for deciding whether an operation id has expired.
 
-        It is the earlier of the local clock and the voters' median clock, so one fast clock cannot expire ids early.
+        It follows the earlier of the local clock and the voters' median clock, and ignores their jumps (`id_clock`).
         """
-        return min(wall_ms, self.agreed_ms(wall_ms))
+        earlier_ms = min(wall_ms, self.agreed_ms(wall_ms))
+        return self._id_clock.read_ms(self._expiry.now_ns, earlier_ms, is_confirmed=self.has_majority())
 
     def ids_until_ms(self, wall_ms: int) -> int:
         """Returns the wall-clock time until which an operation id that is recorded now will be remembered."""

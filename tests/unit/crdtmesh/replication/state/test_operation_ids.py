@@ -26,9 +26,8 @@ from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, increme
 
 def once(mesh: Mesh, name: str, operation_id: str, *, after_ms: int = 0) -> UpdateResult:
     """Increments the stock under an id."""
-    return mesh[name].replica.apply(
-        Update(STOCK, [increment()], operation_id=operation_id), ticket=operation_id, wall_ms=mesh.wall_ms + after_ms
-    )
+    update, node = Update(STOCK, [increment()], operation_id=operation_id), mesh[name]
+    return node.replica.apply(update, ticket=operation_id, wall_ms=mesh.wall_ms + node.ahead_ms + after_ms)
 
 
 def test_update_with_a_repeated_id_is_not_applied_again() -> None:
@@ -74,8 +73,41 @@ def test_id_comes_with_its_update_by_repair_too() -> None:
 def test_id_is_kept_for_ten_minutes() -> None:
     mesh = Mesh("a")
     once(mesh, "a", "x")
-    assert once(mesh, "a", "x", after_ms=OPERATION_ID_MS - 1).event is None
-    assert once(mesh, "a", "x", after_ms=OPERATION_ID_MS).event is not None
+    mesh.advance(OPERATION_ID_MS / 1000 - 1)
+    assert once(mesh, "a", "x").event is None
+    once(mesh, "a", "y")  # keeps the set of ids from being removed as a whole
+    mesh.advance(1)
+    assert once(mesh, "a", "x").event is not None
+
+
+@pytest.mark.parametrize("retried_at", "ab")
+def test_id_survives_a_forward_jump_of_all_clocks(retried_at: str) -> None:
+    mesh = Mesh("ab")
+    mesh.connect_all()
+    mesh.advance(3 * OPERATION_ID_MS / 1000)
+    once(mesh, "a", "x")
+    mesh.drain()
+    mesh["a"].ahead_ms = mesh["b"].ahead_ms = 6 * OPERATION_ID_MS
+    mesh.advance(OPERATION_ID_MS / 1000 - 1)
+    for number in range(PRUNE_EVERY):
+        once(mesh, retried_at, f"{number}")
+    assert once(mesh, retried_at, "x").event is None
+    mesh.advance(OPERATION_ID_MS / 1000)
+    once(mesh, retried_at, "y")
+    mesh.advance(OPERATION_ID_MS / 1000 - 1)
+    assert once(mesh, retried_at, "x").event is not None
+
+
+def test_node_that_restarts_with_a_fast_clock_and_no_majority_expires_no_id() -> None:
+    mesh = Mesh("abc")
+    mesh.connect_all()
+    mesh.enlist(*"abc")
+    once(mesh, "a", "x")
+    mesh.drain()
+    mesh.restart("a")
+    mesh["a"].ahead_ms = 6 * OPERATION_ID_MS
+    mesh.advance(30)
+    assert once(mesh, "a", "x").event is None
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])
