@@ -102,7 +102,8 @@ class Turns:
         self._cancelled: set[int] = set()
         self._running: dict[int, asyncio.Task[None] | None] = {}
         self._streams = Streams()
-        self._tasks: set[asyncio.Task[None]] = set()
+        # A dict, so that `close` cancels in a reproducible order. The order of a set depends on memory addresses.
+        self._tasks: dict[asyncio.Task[None], None] = {}
 
     @property
     def open_count(self) -> int:
@@ -226,8 +227,8 @@ class Turns:
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that `close` cancels."""
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
         return task
 
     async def close(self) -> None:
@@ -235,7 +236,8 @@ class Turns:
         for record in self._table.records.values():
             record.queue.clear()
         own = asyncio.current_task()
-        tasks = {task for task in (*self._tasks, *self._running.values()) if task is not None and task is not own}
+        known = dict.fromkeys((*self._tasks, *self._running.values()))
+        tasks = [task for task in known if task is not None and task is not own]
         for task in tasks:
             task.cancel(STREAM_CLOSED)
         if tasks:

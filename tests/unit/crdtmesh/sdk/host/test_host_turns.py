@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from crdtmesh.sdk.host.turns import TURNS_AT_ONCE
+from crdtmesh.sdk.actors.system import System
+from crdtmesh.sdk.host.calls import HostCalls
+from crdtmesh.sdk.host.turns import TURNS_AT_ONCE, Turns
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 from tests.unit.crdtmesh.sdk.host_double import ACTORS, change, gates, running, whole
@@ -201,3 +203,21 @@ async def test_actor_is_released_under_a_handle_that_has_had_no_turn(node: Node)
         again = [pb.Binding(handle=ACTORS["list"], actor=actor_pb2.ActorId(system="shops", name="list"))]
         fields = {"bindings": again, "released": [ACTORS["list"]], "states": [whole("list", ["eggs"])]}
         assert (["eggs"], []) == await host.call("list", "members", **fields)
+
+
+async def test_close_cancels_tasks_in_the_order_in_which_they_started():
+    # The simulator runs this code, so the order must not depend on the tasks' memory addresses.
+    turns = Turns(System("shop"), {}, HostCalls("127.0.0.1:1"), answered=lambda: None)
+    cancelled = []
+
+    async def wait(number):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.append(number)
+
+    for number in range(50):
+        turns.spawn(wait(number))
+    await asyncio.sleep(0)
+    await turns.close()
+    assert list(range(50)) == cancelled
