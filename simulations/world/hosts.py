@@ -156,6 +156,10 @@ class _HostEnd:
         return offer
 
     async def write(self, message: Any) -> None:
+        for failure in message.failures:
+            # A job stores its traceback. The frames have the checkout's path and line numbers, and their format depends
+            # on the Python version, so only the last line may become part of the run.
+            failure.traceback = failure.traceback.rstrip().rpartition("\n")[2]
         self._requests.put(message.SerializeToString())
 
     async def read(self) -> Any:
