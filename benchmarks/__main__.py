@@ -52,12 +52,12 @@ class Benchmark(Protocol):
     CASES: tuple[str, ...]
 
     def run(self, children: Children, options: Options) -> Iterator[Line]:
-        """Runs the cases that `options` wants, and yields their lines as they come."""
+        """Runs the cases that `options` selects, and yields each result line when it is ready."""
         ...
 
 
 def load(name: str) -> Benchmark:
-    """The benchmark of that name."""
+    """Imports and returns the named benchmark module."""
     return cast("Benchmark", importlib.import_module(f"benchmarks.{name}"))
 
 

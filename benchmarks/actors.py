@@ -21,7 +21,7 @@ system = System(SYSTEM_NAME)
 
 @system.actor(*ECHOES)
 class Echo:
-    """Has no state, and answers with what it was sent."""
+    """A stateless actor that returns its argument."""
 
     @action
     def echo(self, ctx: Context, text: str) -> str:
@@ -66,11 +66,11 @@ class Text:
 
 @system.actor(*NOTES, state=Text)
 class Note:
-    """Keeps a text."""
+    """An actor whose opaque state is a text."""
 
     @action
     def write(self, ctx: Context[Text], text: str) -> str:
-        """Replaces the text; returns the one before."""
+        """Replaces the text, and returns the previous text."""
         before, ctx.state.text = ctx.state.text, text
         return before
 
@@ -82,7 +82,7 @@ class Note:
 
 @system.actor(SHELF, unnamed=True, state=Text)
 class Shelf(Note):
-    """A template."""
+    """A template whose instances store a text."""
 
     @action
     def tick(self, ctx: Context[Text], number: int) -> None:
@@ -103,7 +103,7 @@ class Journal(Note):
 
     @action
     def write(self, ctx: Context[Text], text: str) -> str:
-        """Emits the text; returns the one before."""
+        """Emits the text as an event, and returns the previous text."""
         before = ctx.state.text
         ctx.emit(Written(text))
         return before

@@ -82,7 +82,7 @@ class Holder:
 
 
 def elements() -> list[str]:
-    """The elements, on both sides."""
+    """Returns the elements that both sides use."""
     return [f"item-{number}" for number in range(ELEMENTS)]
 
 
@@ -148,7 +148,7 @@ async def base(job: Job) -> Sample:
 def _absorb(
     kind: DataType[Any], table: ReplicaTable, before: Sequence[Delta[Any]], measured: Sequence[Delta[Any]]
 ) -> tuple[float, int]:
-    """CPU time of the measured part, and the number of its steps."""
+    """Joins the deltas into our set. Returns the CPU seconds for `measured`, and its number of deltas."""
     store, context = kind.bottom(), CausalContext(table)
     for delta in before:
         store, _touched = kind.absorb(store, context, delta)
@@ -164,7 +164,7 @@ def _absorb(
 
 
 def _apply(before: Sequence[Any], measured: Sequence[Any]) -> tuple[float, int]:
-    """CPU time of the measured part, and the number of its steps."""
+    """Joins the deltas into the kernel's set. Returns the CPU seconds for `measured`, and its number of deltas."""
     target = Kernel(2)
     for delta in before:
         target.apply(delta)

@@ -69,7 +69,7 @@ def _installed(children: Children) -> Path:
 
 @dataclass(slots=True)
 class Typists:
-    """Lets all people type for a while, in new documents each time."""
+    """Runs simulated editors that type for `seconds`, in new documents for each sample."""
 
     folder: Path
     seconds: float

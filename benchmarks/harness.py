@@ -84,9 +84,9 @@ class Side:
     Attributes:
         command: module and arguments for `python -m`; the job is appended.
         servers: the processes of this side.
-        address: what the client calls; None takes the first server's.
-        case: what the client is to do; see `Job.case`.
-        concurrency: operations in flight on this side; None for those of the comparison.
+        address: the address that the client calls; None for the first server's.
+        case: selects the client's work; see `Job.case`.
+        concurrency: the number of operations in flight on this side; None to use the comparison's number.
     """
 
     command: Sequence[str]

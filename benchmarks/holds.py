@@ -41,7 +41,7 @@ _PASTED_BYTES: Final = 7 * 1024 * 1024
 
 
 def _typed(*texts: str) -> list[Operation]:
-    """What a Yjs editor sends when somebody types these texts, one after the other."""
+    """Returns the updates that a Yjs editor sends when these texts are typed in order."""
     from pycrdt import Doc, Text  # an optional dependency that only this case needs
 
     document: Doc[Any] = Doc()

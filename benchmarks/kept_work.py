@@ -48,7 +48,7 @@ _TIMEOUT_S: Final = 300.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """Each case on nodes of its own."""
+    """Runs each case on its own nodes."""
     for case in filter(options.wants, CASES):
         with Children(options.scratch_parent) as own:
             if case == "kept_call":

@@ -55,7 +55,7 @@ class Job:
     cpus: tuple[int, ...] = ()
 
     def to_json(self) -> str:
-        """The command-line argument by which a client gets its job."""
+        """Returns the job as the JSON argument of a client process."""
         return json.dumps(dataclasses.asdict(self))
 
     @classmethod
@@ -69,14 +69,14 @@ class Job:
 
 @dataclass(slots=True)
 class CpuMeter:
-    """CPU of some processes and their children, from `start` to `stop`."""
+    """Measures the CPU use of some processes and their children, from `start` to `stop`."""
 
     pids: Sequence[int]
     _used_s: float = field(default=0.0, init=False)
     _began_s: float = field(default=0.0, init=False)
 
     def start(self) -> None:
-        """Begins to count."""
+        """Starts the measurement."""
         self._used_s, self._began_s = self._read_s(), time.perf_counter()
 
     def stop(self) -> float | None:
@@ -100,7 +100,7 @@ async def drive(call: Callable[[int], Awaitable[None]], job: Job) -> Sample:
 
     Args:
         call: makes call number n, awaits its reply and verifies it; raises when the reply is wrong.
-        job: what to do.
+        job: the load to apply.
     """
     numbers = itertools.count()
 
@@ -152,7 +152,7 @@ def payload(number: int) -> bytes:
 
 
 def verify(expected: object, came: object) -> None:
-    """Stops the run when a reply is not what the call must return."""
+    """Raises `AssertionError` if a reply differs from the expected value."""
     if expected != came:
         raise AssertionError(f"reply {expected!r:.80} expected, got {came!r:.80}")
 

@@ -58,7 +58,7 @@ _HOST_TIMEOUT_S: Final = 20.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """Runs all cases against one node. The unary echo is a baseline for all, and the skeleton for streamed cases."""
+    """Runs all cases against one node. The unary echo is a baseline for all, the skeleton only for streamed cases."""
     bases = {UNARY_ECHO: base_side(children, "unary_echo", "serve"), TWO_HOP: base_side(children, "two_hop", "node")}
     node = start_node(children, "local", actors="benchmarks.actors:system")
     for case in CASES:
@@ -82,7 +82,7 @@ def run(children: Children, options: Options) -> Iterator[Line]:
 
 
 async def client(job: Job) -> Sample:
-    """Does what `job.case` says."""
+    """Runs the case `job.case`, and returns its sample."""
     from crdtmesh.sdk import Client  # only the client's process needs it
 
     async with Client(job.address) as mesh:
@@ -108,7 +108,7 @@ async def _echoes(job: Job, mesh: Client) -> Sample:
 
 
 async def _increments(job: Job, mesh: Client) -> Sample:
-    """This is the only writer, so an actor's replies must be successive counts that end at the number of calls."""
+    """Increments counters. As the only writer, it checks that each actor's replies are successive counts."""
     names = COUNTERS[: job.actors]
     before = await asyncio.gather(*(mesh.invoke(SYSTEM_NAME, name, "read") for name in names))
     calls = [0] * len(names)
@@ -128,7 +128,7 @@ async def _increments(job: Job, mesh: Client) -> Sample:
 
 
 async def _replacements(job: Job, mesh: Client, names: Sequence[str] = NOTES) -> Sample:
-    """This is the only writer, so each reply must be the text of the previous call to the same actor."""
+    """Replaces texts. As the only writer, it checks that each reply is the text of the actor's previous call."""
     names = names[: job.actors]
     before = [await mesh.invoke(SYSTEM_NAME, name, "read") for name in names]
     gates = [asyncio.Lock() for _ in names]
@@ -181,7 +181,7 @@ async def _unary_invokes(job: Job) -> Sample:
 
 
 async def host_ready(call: Callable[[], Awaitable[object]]) -> None:
-    """Waits until the node has a host; a node is ready before the host that it starts."""
+    """Waits until the node has a host. A node reports ready before its host has connected."""
     async with asyncio.timeout(_HOST_TIMEOUT_S):
         while True:
             try:

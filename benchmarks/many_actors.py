@@ -47,7 +47,7 @@ _DAY_MS: Final = 86_400_000
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases, each sample in a fresh process."""
+    """Runs all cases, each sample in a fresh process."""
 
     def measured(*cases: str) -> dict[str, list[Sample]]:
         sides = {case: functools.partial(children.client, _COMMAND, Job(case=case, seconds=120)) for case in cases}
@@ -143,7 +143,7 @@ class Node:
 
 
 async def client(job: Job) -> Sample:
-    """Does what `job.case` says."""
+    """Runs the case `job.case`, and returns its sample."""
     if job.case == "spread":
         return Sample(rate=_spread())
     node = Node()

@@ -1,6 +1,6 @@
 """Measures: samples, ratios of alternated pairs, and the JSON line of a comparison.
 
-Pure values; nothing here starts a process. A *sample* is one run of one side, a *round* one run of every side.
+Nothing here starts a process. A *sample* is one run of one side, and a *round* is one run of every side.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Sample:
             raise ValueError(f"rate > 0 expected, got {self.rate}")
 
     def to_json(self) -> str:
-        """The line by which a client process reports to the harness."""
+        """Returns the JSON line with which a client process reports to the harness."""
         return json.dumps(dataclasses.asdict(self))
 
     @classmethod
@@ -148,7 +148,7 @@ def compare(
     base: tuple[str, Sequence[Sample]],
     subject: tuple[str, Sequence[Sample]],
 ) -> Line:
-    """The line of one base and one subject, each a name and its samples in order of the rounds.
+    """Returns the line that compares a baseline with the subject. Each is a name and its samples in round order.
 
     Raises:
         ValueError: the sides have different numbers of rounds, or none.

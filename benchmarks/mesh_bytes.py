@@ -203,7 +203,7 @@ def _wall_ms(turn: int) -> int:
 
 
 def _deliver(replicas: Sequence[Replica], names: Sequence[str], now_ns: int, wall_ms: int) -> Counter[str]:
-    """Delivers until nothing is sent; the number of bytes by kind of message."""
+    """Delivers messages until no replica sends any more. Returns the number of bytes by kind of message."""
     by_name = dict(zip(names, replicas, strict=True))
     sent: Counter[str] = Counter()
     is_moving = True
@@ -315,7 +315,7 @@ class _Contents:
         return self._type.value(self._join_of(message).store)
 
     def encoded(self, message: Message, turn: int) -> bytes:
-        """The join of updates, as the production core would write it in a round."""
+        """Returns the join of these updates, encoded as the production core would push it in this round."""
         delta = self._join_of(message)
         first = delta.context.bounds[0]
         part = KeyDelta(EntryName(KEY, self._workload.type_name), self._type, delta)

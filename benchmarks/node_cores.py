@@ -32,7 +32,7 @@ _COMMAND: Final = ("benchmarks.node_cores", "client")
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases, each sample in a fresh process."""
+    """Runs all cases, each sample in a fresh process."""
     for case in CASES:
         if not options.wants(case):
             continue
@@ -109,7 +109,7 @@ class Node:
 
 
 async def client(job: Job) -> Sample:
-    """Rounds for `job.seconds`."""
+    """Runs rounds of calls for `job.seconds`, and returns the calls per CPU second."""
     node = Node(job.case)
     for _ in range(10):
         node.round(job.concurrency)

@@ -213,13 +213,13 @@ class _Writer:
             self.done += 1
 
     def stop_s(self) -> float:
-        """Ends it; returns the longest pause between two acknowledgements."""
+        """Stops the writer, and returns the longest pause between two acknowledgements in seconds."""
         self._is_over = True
         return max(self.pause_s, time.perf_counter() - self._last_s)
 
 
 def _outages(clusters: dict[ModuleType, Cluster], case: str, count: int) -> Iterator[Line]:
-    """The longest pauses, and a second line with the acknowledged increments that were lost in all outages together."""
+    """Yields a line with the longest pauses, and a line with the total of lost acknowledged increments."""
     pauses: dict[str, list[Sample]] = {module.NAME: [] for module in clusters}
     lost = dict.fromkeys(pauses, 0)
     for number in range(count):
@@ -237,7 +237,7 @@ def _outages(clusters: dict[ModuleType, Cluster], case: str, count: int) -> Iter
 
 
 async def _outage(module: ModuleType, cluster: Cluster) -> tuple[float, int]:
-    """The longest pause of a client in ms, and how many acknowledged increments are missing in the end."""
+    """Kills and restarts a node. Returns a client's longest pause in ms, and the acknowledged increments lost."""
     names = COUNTERS[:NODES]
     clients = [await module.connect(cluster.addresses, number, is_majority=False) for number in range(NODES)]
     for name in names:
@@ -281,7 +281,7 @@ async def _agreed(module: ModuleType, cluster: Cluster, names: Sequence[str]) ->
         while same < _SAME_READS:
             await asyncio.sleep(0.5)
             before = counts
-            with contextlib.suppress(Exception):  # a node that is not back yet
+            with contextlib.suppress(Exception):  # a restarted node may not accept requests yet
                 counts = [[await counters.read(name) for name in names] for counters in clients]
             same = same + 1 if counts and counts == before and all(each == counts[0] for each in counts) else 0
         for counters in clients:

@@ -1,4 +1,4 @@
-"""Processes of a benchmark: servers that stay for all of it, and a client for every sample.
+"""Processes of a benchmark: servers that run throughout, and a new client for every sample.
 
 Every process leads its own session, so that its descendants can be killed with it. `Children` always stops them all,
 also after Ctrl-C.
@@ -59,12 +59,12 @@ class Server:
 
     @property
     def address(self) -> str:
-        """Where a base's server listens."""
+        """The address that a baseline's server listens on."""
         return str(self.ready["address"])
 
 
 class Children:
-    """Everything a run starts, and its scratch folder; both are gone when the block ends.
+    """Owns a run's child processes and scratch folder, and removes both when the `with` block ends.
 
     Args:
         scratch_parent: where the scratch folder is made; must be on a real disk, because durable writes go there.
@@ -95,7 +95,7 @@ class Children:
         """Starts `python -m COMMAND` and waits for its ready line.
 
         Raises:
-            ChildFailed: it ended, or was not ready in time; the message ends with what it last logged.
+            ChildFailed: the server exited or was not ready in time. The message ends with its last log lines.
         """
         log = self.folder(name) / "log"
         with log.open("w") as errors:
@@ -119,7 +119,7 @@ class Children:
         """Runs one client to its end.
 
         Raises:
-            ChildFailed: it failed; what it said is on standard error.
+            ChildFailed: the client failed or timed out. Its error output is on standard error.
         """
         process = self._start([*command, job.to_json()], stderr=None)
         try:
@@ -177,7 +177,7 @@ def place(pids: Sequence[int], cpus: Sequence[int]) -> None:
 
 
 def filesystem_of(path: Path) -> str:
-    """Type of the file system that holds `path`, such as `ext4`; `unknown` where the system does not say."""
+    """Returns the type of the file system that holds `path`, such as `ext4`, or `unknown`."""
     mounts = [part for part in psutil.disk_partitions(all=True) if path.resolve().is_relative_to(part.mountpoint)]
     return str(max(mounts, key=lambda part: len(part.mountpoint)).fstype) if mounts else "unknown"
 

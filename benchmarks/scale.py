@@ -71,7 +71,7 @@ def operation_of(number: int) -> Operation:
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases."""
+    """Runs all selected cases."""
     if any(options.wants(case) for case in CASES[:4]):
         folder = children.folder("filled") / "data"
         progress(f"scale: writing {options.keys:,} keys")

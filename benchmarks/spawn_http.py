@@ -37,7 +37,7 @@ _HOST_TIMEOUT_S: Final = 20.0
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """Both cases, each against its own node."""
+    """Runs both cases, each against its own node."""
     base = base_side(children, "http_echo", "serve")
     for case in CASES:
         if not options.wants(case):

@@ -35,7 +35,7 @@ Call = Callable[[int], Awaitable[None]]
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases, each against its base."""
+    """Runs all cases, each against its baseline."""
     node = start_node(children, "states")
     for case in filter(options.wants, CASES):
         base, how = ("without a ttl", "without") if case == "ttl" else ("unary gRPC calls", _UNARY)

@@ -32,7 +32,7 @@ _BASE: Final = "plain SQLite"
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """All cases."""
+    """Runs all selected cases."""
     key, key_file = secrets.token_bytes(KEY_SIZE_BYTES), children.folder("keys") / "storage.key"
     write_secret(key_file, encode_keys([key]))
     for case in filter(options.wants, CASES):

@@ -74,7 +74,7 @@ class Item:
 
 @system.actor("Source", state=Item, history="1d")
 class Source:
-    """Its calls are its events."""
+    """The source actor. Each of its calls becomes an event that the projection consumes."""
 
     @action
     def put(self, ctx: Context[Item], item: Item) -> None:
@@ -88,7 +88,7 @@ class Stock:
 
     @follows("Source", from_start=True)
     def note(self, ctx: Context[Item], event: Item) -> None:
-        """Returns the item as its state, which makes it a row."""
+        """Sets the state to the item, which makes the item a row of the view."""
         ctx.state = event
 
 
@@ -125,7 +125,7 @@ def _response(shelf: int) -> bytes:
 
 
 def run(children: Children, options: Options) -> Iterator[Line]:
-    """The queries run on one node, `fresh` on three."""
+    """Runs the query cases on one node, and `fresh` on three nodes."""
     protos = children.folder("views")
     (protos / "stock.proto").write_text(CONTRACT, encoding="utf-8")
     arguments = ("--protos", str(protos), "--system", SYSTEM_NAME)
@@ -182,7 +182,7 @@ async def _freshness(nodes: Sequence[Server]) -> list[float]:
     async with AsyncExitStack() as stack:
         mesh = await stack.enter_async_context(Client(str(nodes[0].ready["grpc"]), timeout=30))
         channels = [await stack.enter_async_context(grpc.aio.insecure_channel(node.ready["grpc"])) for node in nodes]
-        await asyncio.sleep(3)  # the nodes agree on who runs which actor
+        await asyncio.sleep(3)  # wait until the nodes agree on which node runs each actor
         for shelf in range(1, WRITES + 2):
             await asyncio.sleep(random.uniform(0.1, 0.4))
             began_s = time.perf_counter()

@@ -87,7 +87,7 @@ def _relinked(page: Path, linked: list[Path]) -> str:
 
 
 def navigation() -> list[object]:
-    """Returns the sections of `docs/README.md` with the pages that each is the first to link to."""
+    """Returns the site's navigation: the sections of `docs/README.md`, with each page under its first link."""
     sections: list[object] = [{"Overview": "repository/index.md"}, {"Contents": "index.md"}]
     seen = set()
     for section in (DOCS / "README.md").read_text(encoding="utf-8").split("\n## ")[1:]:

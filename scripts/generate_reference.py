@@ -31,7 +31,7 @@ TARGET: Final = ROOT / "docs" / "reference"
 
 
 def pages() -> dict[str, str]:
-    """Each page of the reference: its path in the folder, and its text."""
+    """Returns the text of each reference page, by its path in the folder."""
     made = {
         "settings.md": ("Settings", settings),
         "commands.md": ("Commands", commands),

@@ -2,7 +2,7 @@
 
 `python scripts/generate_sdks.py [TARGET [LANGUAGE]]`
 
-Each language's generator comes from the lock file of its SDK, so it takes Go, and `npm ci` in `sdks/typescript`.
+Each language's generator is pinned by its SDK's lock file. This needs Go, and `npm ci` in `sdks/typescript`.
 """
 
 from __future__ import annotations

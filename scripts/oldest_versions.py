@@ -15,10 +15,10 @@ _RANGE: Final = re.compile(r"(?P<name>[A-Za-z0-9._-]+)>=(?P<oldest>[0-9.]+)(?:,<
 
 
 def oldest_versions(project: str) -> list[str]:
-    """`NAME==VERSION` for each dependency.
+    """Returns `NAME==VERSION` with the oldest allowed version of each dependency.
 
     Raises:
-        ValueError: one has no oldest version.
+        ValueError: a dependency has no lower bound.
     """
     versions = []
     for text in tomllib.loads(project)["project"]["dependencies"]:

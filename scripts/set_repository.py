@@ -19,7 +19,7 @@ _ADDRESS: Final = re.compile(r"https://[\w.-]+(?:/[\w.-]+)+")
 
 
 def names(root: Path) -> tuple[str, str]:
-    """The address of the repository, and the path of the Go module, as they are now."""
+    """Returns the current URL of the repository, and the current path of the Go module."""
     package = json.loads((root / "sdks/typescript/package.json").read_text(encoding="utf-8"))
     (module,) = re.findall(r"^module (\S+)$", (root / "sdks/go/go.mod").read_text(encoding="utf-8"), re.MULTILINE)
     return package["repository"]["url"].removeprefix("git+").removesuffix(".git"), module

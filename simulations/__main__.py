@@ -1,8 +1,9 @@
 """Command line of the simulator: `python -m simulations run --seeds 1:200 --json`.
 
 Seeds are independent, so they are spread over processes, and the result does not depend on the number of processes.
-Exit codes: 0 all promises kept, 1 a promise broken or (with `--require-all`) something not met, 2 wrong usage,
-130 interrupted. The commands `swim`, `lifeguard`, `fuzz` and `flood` simulate the membership alone.
+Exit codes: 0 all guarantees held, 1 a guarantee was violated or (with `--require-all`) a fault or situation never
+occurred, 2 wrong usage, 130 interrupted. The commands `swim`, `lifeguard`, `fuzz` and `flood` simulate only the
+membership.
 """
 
 import json
@@ -37,7 +38,7 @@ _REPEAT_HELP: Final = "Seeds that this divides are run again in another process;
 
 @click.group()
 def main() -> None:
-    """A whole mesh in virtual time, with faults."""
+    """Simulates a whole mesh in virtual time, with faults."""
 
 
 @main.command()
@@ -74,7 +75,7 @@ def run(  # noqa: PLR0913 - one parameter for each option of the command
     save_traces: bool,
     trace: bool,
 ) -> None:
-    """Runs seeds and checks what was promised."""
+    """Runs seeds and checks the guarantees."""
     orders = Orders(repeat_every=repeat_every, traces=traces, all_traces=save_traces)
     how = RangeOptions(jobs=jobs or cores(), orders=orders, until_failure=until_failure, budget_s=budget)
     try:

@@ -33,11 +33,11 @@ class FullState:
             self.keep(message, news, source)
 
     def keep(self, message: Message, news: Message, source: int | None) -> None:
-        """Remembers what to send."""
+        """Records what the next round must send."""
         self.is_changed = True
 
     def messages(self, neighbours: Sequence[int]) -> dict[int, Message]:
-        """What to send to each neighbour in this round."""
+        """Returns the message for each neighbour in this round."""
         is_changed, self.is_changed = self.is_changed, False
         return dict.fromkeys(neighbours, self.known) if is_changed else {}
 

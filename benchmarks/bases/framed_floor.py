@@ -20,7 +20,7 @@ from benchmarks.measures import Sample
 
 
 def frame(message: list[Any]) -> bytes:
-    """A message with its length before it."""
+    """Returns the packed message with a four-byte length prefix."""
     body: bytes = msgpack.packb(message)
     return len(body).to_bytes(4, "big") + body
 
@@ -49,7 +49,7 @@ class Frames(asyncio.Protocol):
         self._queued.clear()
 
     def take(self, data: bytes) -> Iterator[list[Any]]:
-        """The messages that `data` completes."""
+        """Buffers `data`, and yields the messages that are now complete."""
         received = self._received
         received += data
         start, end = 0, len(received)
@@ -73,7 +73,7 @@ class EchoServer(Frames):
 
 
 class EchoClient(Frames):
-    """Calls over one connection, a future for each."""
+    """Makes calls over one connection, with a future for each call."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -34,7 +34,7 @@ def keys(count: int, start: int = 0) -> Iterator[str]:
 
 
 def size_of(case: str) -> int:
-    """How many elements `roundtrip_N` begins with."""
+    """Returns N, the initial number of elements of the case `roundtrip_N`."""
     return int(case.rpartition("_")[2])
 
 
@@ -54,7 +54,7 @@ class PycrdtEvents:
         self.there.apply_update(self.here.get_update())
 
     def add(self, wanted: Iterator[str]) -> None:
-        """Adds and ships elements, one by one."""
+        """Adds the elements one by one, and applies each update at the other document."""
         there = self.there
         subscription = self.here.observe(lambda event: there.apply_update(event.update))
         for key in wanted:
@@ -71,7 +71,7 @@ class PycrdtEvents:
         self.merged = len(elements)
 
     def encode(self) -> None:
-        """Makes the bytes for `merge`."""
+        """Encodes the document for `merge`."""
         self.encoded: bytes = self.here.get_update()
 
     def __len__(self) -> int:
@@ -82,7 +82,7 @@ class PycrdtExports(PycrdtEvents):
     """Two pycrdt documents that share each update by exporting it against the previous state vector."""
 
     def add(self, wanted: Iterator[str]) -> None:
-        """Adds and ships elements, one by one."""
+        """Adds the elements one by one, and applies each update at the other document."""
         here, there = self.here, self.there
         for key in wanted:
             before = here.get_state()
@@ -111,7 +111,7 @@ class LoroEvents:
         self.there.import_(self.snapshot)
 
     def add(self, wanted: Iterator[str]) -> None:
-        """Adds and ships elements, one by one."""
+        """Adds the elements one by one, and applies each update at the other document."""
         here, there = self.here, self.there
 
         def ship(update: bytes) -> bool:
@@ -147,7 +147,7 @@ LIBRARIES: Final[dict[str, Callable[[int], Any]]] = {
 
 
 async def base(job: Job) -> Sample:
-    """One sample of the library that the command line names."""
+    """Measures one sample of the library that the command line names."""
     make = LIBRARIES[sys.argv[1]]
     if job.case == "bulk_merge":
         pair = make(BULK)

@@ -55,7 +55,7 @@ class Node:
         self._last = 0
 
     async def Host(self, batches: AsyncIterator[Any], context: Any) -> None:  # noqa: N802
-        """A host's stream."""
+        """Serves a host's stream: sends it calls, and passes its replies to their callers."""
         pump = asyncio.create_task(self._host.pump(context.write))
         announce(address=self.address)
         try:
@@ -83,7 +83,7 @@ class Node:
 
 
 async def node() -> None:
-    """Starts a host in a process of its own, and is ready when that has connected; serves until it is stopped."""
+    """Runs the node and a host process until stopped. Reports ready once the host has connected."""
     routes = Node()
     running, routes.address = await serve(routes)
     host_process = await asyncio.create_subprocess_exec(sys.executable, "-m", __spec__.name, "host", routes.address)

@@ -16,7 +16,7 @@ from benchmarks.measures import Sample
 
 
 class Echo:
-    """The service; the streams of the protocol are not part of this base."""
+    """The echo service. This baseline implements only its unary method."""
 
     Calls = Host = None
 
@@ -34,7 +34,7 @@ async def server() -> None:
 
 
 async def client(job: Job) -> Sample:
-    """One unary call for every operation, all on one channel."""
+    """Makes one unary call per operation, all on one channel."""
     actors = [f"counter-{number:04}" for number in range(job.actors)]
     async with grpc.aio.insecure_channel(job.address) as channel:
         unary = EchoStub(channel).Unary

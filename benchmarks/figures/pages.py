@@ -162,7 +162,7 @@ def _outage(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
 
 
 def _singles(runs: Sequence[Run]) -> Iterator[Sequence[str]]:
-    """The figures that have no peer."""
+    """Yields the table rows of the figures that are not compared with another system."""
     for title, case, field, unit in (
         ("Median time until a write on one of three nodes is visible on the others", "three", "p50_ms", " ms"),
         ("Memory for each key", "restart_memory_bytes", "subject_rate", " bytes"),

@@ -21,7 +21,7 @@ class Peer:
     """A program or a Python package.
 
     Attributes:
-        name: of the program or package.
+        name: the name of the program or package.
         remedy: how to install it.
         version_argument: makes the program print its version. None means that this is a Python package.
         oldest: the oldest version that works.

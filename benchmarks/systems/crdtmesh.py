@@ -36,7 +36,7 @@ class Cluster:
         return 0
 
     def start(self, number: int) -> None:
-        """Starts a node again, which finds the others."""
+        """Restarts a node with its data, and has it join the running nodes."""
         self.servers[number] = self._started(number)
 
     def _started(self, number: int) -> Server:

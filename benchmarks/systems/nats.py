@@ -78,7 +78,7 @@ class Counters:
         _checked(await self._client.request(subject, b"", timeout=_PATIENCE_S, headers=headers))
 
     async def read(self, name: str) -> int:
-        """The last message of the counter, from whichever copy answers."""
+        """Returns the count in the counter's last message, from whichever replica responds."""
         subject = f"$JS.API.DIRECT.GET.{_STREAM}.{_STREAM}.{name}"
         reply = await self._client.request(subject, b"", timeout=_TIMEOUT_S)
         return int(json.loads(reply.data)["val"]) if reply.data else 0

@@ -1,6 +1,6 @@
 """Three JVM nodes of Pekko Distributed Data with durable counters, behind a line protocol (`pekko_node`).
 
-A write is acknowledged from this node's disk, or by a majority; both are levels of Pekko's own.
+A write is acknowledged once this node's disk or a majority has it. Both are Pekko's own consistency levels.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Cluster:
 
 
 def _compiled(children: Children) -> str:
-    """The class path of the node."""
+    """Compiles the node, and returns its class path."""
     libraries, classes = children.folder("libraries"), children.folder("classes")
     fetch = ["mvn", "-q", "-f", str(_SOURCE), "dependency:copy-dependencies", f"-DoutputDirectory={libraries}"]
     build = ["javac", "-cp", f"{libraries}/*", "-d", str(classes), str(_SOURCE / "Node.java")]
@@ -78,7 +78,7 @@ class Counters:
         self._answers: asyncio.Task[None] | None = None
 
     async def increment(self, name: str) -> None:
-        """An update of a PNCounter."""
+        """Increments a PNCounter."""
         await self._ask(self._level, name)
 
     async def read(self, name: str) -> int:
@@ -91,10 +91,10 @@ class Counters:
             self._writer.close()
 
     async def connect(self) -> None:
-        """Opens a connection to the first node that is there.
+        """Opens a connection to the first node that accepts it.
 
         Raises:
-            ConnectionError: none is.
+            ConnectionError: no node accepts a connection.
         """
         for address in self._addresses:
             host, _, port = address.rpartition(":")

@@ -1,6 +1,6 @@
-"""`python -m benchmarks.systems.program PORT COMMAND...`: a program of another system as a child of a benchmark.
+"""`python -m benchmarks.systems.program PORT COMMAND...`: runs another system's server for a benchmark.
 
-It reports readiness once the port takes connections, and ends with the program. Ending its session ends both.
+It reports ready once the port accepts connections, and exits when the server does. Killing its session ends both.
 """
 
 from __future__ import annotations

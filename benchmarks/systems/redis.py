@@ -38,13 +38,13 @@ class Cluster:
         return [server.address for server in (*self.servers, *self._sentinels)]
 
     async def leader(self) -> int:
-        """The primary."""
+        """Returns the number of the primary."""
         sentinel = Sentinel([_pair(server.address) for server in self._sentinels])
         _, port = await sentinel.discover_master(_MASTER)
         return self._ports.index(int(port))
 
     def start(self, number: int) -> None:
-        """Starts a server again; the Sentinels tell it whom to follow."""
+        """Restarts a server. The Sentinels tell it which primary to replicate."""
         self.servers[number] = self._started(number)
 
     def _started(self, number: int) -> Server:
@@ -77,7 +77,7 @@ class Cluster:
 
 
 class Counters:
-    """Increments at the primary, which the Sentinels name; reads at its own server."""
+    """Increments at the primary that the Sentinels name, and reads at the client's own server."""
 
     def __init__(self, primary: Redis, own: Redis, *, is_majority: bool) -> None:
         self._primary, self._own = primary, own

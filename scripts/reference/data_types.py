@@ -9,7 +9,7 @@ from reference.markdown import doc_of, table
 
 
 def data_types() -> dict[str, str]:
-    """A page for each type, and one that lists them: file name to text."""
+    """Returns a page for each type and an index page, as texts by file name."""
     found, rows = {}, []
     for name in registry.names():
         kind = type(registry.get(name))

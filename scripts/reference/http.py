@@ -41,7 +41,7 @@ def http() -> str:
 
 
 def _fields(found: dict[str, Any]) -> Iterator[tuple[str, ...]]:
-    """The fields of bodies and answers that have a description."""
+    """Yields a table row for each field of a request or response body that has a description."""
     for path, served in found["paths"].items():
         for method, operation in served.items():
             if method == "parameters":

@@ -18,7 +18,7 @@ _FIELD: Final = re.compile(r"^(?P<head>Args|Returns|Yields|Raises|Attributes):$"
 
 
 def table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
-    """A table, with a line for each row."""
+    """Returns a Markdown table with this header and these rows."""
     lines = ["| " + " | ".join(row) + " |" for row in (head, ("---",) * len(head), *rows)]
     return "\n".join(re.sub(r" {2,}", " ", line) for line in lines) + "\n"
 
@@ -29,7 +29,7 @@ def code(words: Iterable[str]) -> str:
 
 
 class Callable(NamedTuple):
-    """A public function or method, as its source has it."""
+    """The name, signature and docstring of a public function or method, as written in its source."""
 
     name: str
     parameters: tuple[str, ...]
@@ -62,7 +62,7 @@ def callables(path: str) -> Iterator[Callable]:
 
 
 def attributes(path: str, owner: str) -> Iterator[tuple[str, ast.expr | None, str]]:
-    """The fields of a class that have a docstring below them: name, default, docstring."""
+    """Yields the name, default and docstring of each field of a class that has a docstring below it."""
     (found,) = (node for node in _tree(path).body if isinstance(node, ast.ClassDef) and node.name == owner)
     for field, below in itertools.pairwise(found.body):
         if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr) and isinstance(below.value, ast.Constant):
@@ -81,7 +81,7 @@ def doc_of(path: str) -> str:
 
 
 def as_page(doc: str) -> str:
-    """A docstring in Google's form, as Markdown: fields become lists."""
+    """Converts a Google-style docstring to Markdown. Sections such as `Args` become lists."""
     lines: list[str] = []
     field = ""
     for line in inspect.cleandoc(doc).splitlines():

@@ -42,12 +42,13 @@ def services() -> str:
         for code in ErrorCode
     )
     parts.append(table(("code", "outcome", "gRPC status", "when"), rows))
-    parts.append(codes_doc.rpartition("|\n")[2].strip() + "\n")  # the exceptions, which follow the table
+    # the text that follows the table, which lists its exceptions
+    parts.append(codes_doc.rpartition("|\n")[2].strip() + "\n")
     return "\n".join(parts)
 
 
 def _commented(body: str, pattern: re.Pattern[str]) -> Iterator[tuple[str, re.Match[str]]]:
-    """Lines that match, each with the comment above it."""
+    """Yields the comment above each line that matches `pattern`, together with the match."""
     comment: list[str] = []
     for line in body.splitlines():
         if found := _COMMENT.match(line):

@@ -126,7 +126,7 @@ class ActorHandlers:
         self._book.beats.append(TimerRun(name=name, node=self.node, at_ns=self._scheduler.now_ns))
 
     def declare(self, system: System, plan: ActorPlan) -> None:
-        """Adds the actors to what the host offers."""
+        """Declares the actors on a host."""
         handlers = self
 
         class Ledger:

@@ -63,7 +63,7 @@ class CallEndpoint:
         self._node.when_ready(partial(self._begin, ask))
 
     def lost(self) -> None:
-        """The process is gone."""
+        """Ends all open calls with an unknown outcome, because the node's process has ended."""
         for number in list(self._open):
             self._complete(number, Outcome.UNKNOWN, "the node is gone")
 
@@ -131,14 +131,14 @@ class CallEndpoints:
         known[1].submit(ask, done)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the open calls at a node whose process has ended."""
         known = self._endpoints.get(node.name)
         if known is not None and known[0] is node:
             known[1].lost()
 
 
 class ActorClient(ThinkingClient):
-    """One client of actors, which has one call at a time."""
+    """A client of actors that makes one call at a time."""
 
     def __init__(
         self, plan: ActorPlan, *, rng: random.Random, scheduler: Scheduler, endpoints: CallEndpoints, book: ActorHistory

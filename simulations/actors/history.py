@@ -15,17 +15,17 @@ class ActorCall:
     """One call of one client to an actor.
 
     Attributes:
-        number: position in the history; what the handler writes into the state.
-        node: which node was called.
-        actor: as it was named.
+        number: the call's position in the history. The handler writes this number into the state.
+        node: the node that was called.
+        actor: the actor's address as the client gave it, with or without its template.
         later_ms: the delay; 0 to run now.
-        timeout_ms: when the client stops waiting.
-        invoked_ns, completed_ns: when it was asked, and when the client knew the outcome.
+        timeout_ms: the client's timeout.
+        invoked_ns, completed_ns: when the call began, and when the client learned its outcome.
         due_ms: when it is due, by the called node's wall clock; 0 for now.
         needed: the size of a majority when the reply was sent.
-        outcome: what the client knows.
+        outcome: the outcome as the client knows it.
         reason: the node's error message.
-        operation_id: under which it is repeated until its outcome is known; empty when it is not.
+        operation_id: the id with which the call is retried until its outcome is known; empty if it is not retried.
         rings: its turn requests a delayed call to the gong.
         rings_ms: when that call is due, by the clock of the host that ran the turn; the latest if it ran several times.
         is_unsure: an attempt had an unknown outcome.
@@ -53,12 +53,12 @@ class TurnRun:
     """One run of the handler.
 
     Attributes:
-        ask: number of the call.
-        name: of the actor.
-        node: where.
-        began_ns: when.
-        wall_ms: wall clock there.
-        seen: numbers that the state held at the beginning.
+        ask: the number of the call.
+        name: the actor's name.
+        node: the node whose host ran the handler.
+        began_ns: the virtual time at which the handler began.
+        wall_ms: that machine's wall clock when the handler began.
+        seen: the call numbers that the state held when the handler began.
     """
 
     ask: int
@@ -89,12 +89,12 @@ class Overlap:
 
 @dataclass(frozen=True, slots=True)
 class FinalActor:
-    """What one node holds of one actor at the end.
+    """One node's copy of one actor at the end of a run.
 
     Attributes:
         state: the numbers in the state, in order.
-        aside: the numbers in values that lost.
-        told: the numbers in its history, in order; None for an actor without one.
+        aside: the numbers in losing siblings (saved concurrent values).
+        told: the numbers in the actor's history, in order; None if the actor has no history.
     """
 
     state: tuple[int, ...]
@@ -107,16 +107,16 @@ class ActorHistory:
     """Everything recorded about actors in one run.
 
     Attributes:
-        asks: in order of their start.
-        runs: of handlers, in order of their start.
+        asks: the clients' calls, in order of their start.
+        runs: the handler runs, in order of their start.
         beats: the runs of timers.
         ticks: the claimed occurrences of schedules, as (claim time, due second).
-        activations: when each began, by node and actor.
-        overlaps: those that nothing explains.
+        activations: the start times of activations, by node and actor.
+        overlaps: the overlapping activations that no disagreement between the nodes explains.
         patience_ms: delayed calls that are due by this wall-clock time must run.
         places: for each actor, history and sequence number, the call that a node considered settled there.
         doubled: messages about sequence numbers that later held another call.
-        overlapped_ns: how long some actor was active at several nodes, as looked at now and then.
+        overlapped_ns: how long actors were active at several nodes at once, estimated by sampling.
     """
 
     asks: list[ActorCall] = field(default_factory=list)

@@ -38,7 +38,7 @@ class ActorWork(Workload):
 
     Attributes:
         book: the recorded history.
-        endpoints: where the clients ask.
+        endpoints: pass the clients' calls to the nodes.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class ActorWork(Workload):
         callbacks[Need.ACTIVATED] = (*callbacks[Need.ACTIVATED], activated)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the open calls at a node whose process has ended."""
         self.endpoints.lost(node)
 
     def start(self) -> None:
@@ -102,7 +102,7 @@ class ActorWork(Workload):
             client.stop()
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actors to what a host offers."""
+        """Declares the actors on a host."""
         handlers = ActorHandlers(node, plan=self._plan, book=self.book, rng=rng, scheduler=self._scheduler, clock=clock)
         handlers.declare(system, self._plan)
 

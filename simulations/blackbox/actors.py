@@ -49,6 +49,6 @@ class Bell:
 
 
 def declare(system: System) -> None:
-    """Adds the actors to what a host offers."""
+    """Declares the actors on a host."""
     system.actor(TALLY, state=dict, unnamed=True)(Tally)
     system.actor(BELL, state="ORSet", unnamed=True)(Bell)

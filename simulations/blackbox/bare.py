@@ -54,7 +54,7 @@ class Call:
     Attributes:
         value: the value to write; None for a removal, "" for a read.
         expected: the value that the register must hold.
-        began, ended: steps.
+        began, ended: the steps at which the call began and ended.
         outcome: None until there is a reply; an `Outcome` if the call failed.
         found: the value in the reply.
         version: the register's version in the reply to a linearizable write. A lock uses it as its fencing token.
@@ -308,7 +308,7 @@ class BareMesh:
             operation_id = f"id{self.step}" if value and rng.random() < 0.5 else ""
             shown, ballot = current(node.replica.read(SEAT))
             if value == "" and ballot is None:
-                return  # such a node asks the others for the entry first
+                return  # such a node would first have to fetch the entry from its peers
             call = Call(value, shown if isinstance(shown, str) else None, operation_id, self.step)
         self._ask(node.name, call)
 

@@ -42,9 +42,9 @@ class Invocation(NamedTuple):
     """A call to an actor.
 
     Attributes:
-        action: of the actor.
-        argument: of the action.
-        timeout_s: when its caller stops waiting.
+        action: the name of the action to call.
+        argument: the action's argument.
+        timeout_s: the caller's timeout.
         operation_id: the id that deduplicates retries; empty for none.
         delay_s: the delay; 0 to run now.
     """
@@ -60,9 +60,9 @@ class Mesh(Protocol):
     """A mesh as its clients reach it. Methods raise `CallError` as the SDK does.
 
     Attributes:
-        system: that the actors and sets belong to.
+        system: the system that the actors and sets belong to.
         prefix: a prefix for actor names and set keys that no other clients use.
-        names: of the nodes, up or down.
+        names: the names of all nodes, up or down.
     """
 
     system: str
@@ -70,11 +70,11 @@ class Mesh(Protocol):
     names: Sequence[str]
 
     def now_ns(self) -> int:
-        """Time that all clients share."""
+        """Returns the time on a clock that all clients share."""
         ...
 
     def state(self, node: str) -> StateClient:
-        """The SDK's client of a node's state."""
+        """Returns the SDK's state client for a node."""
         ...
 
     async def invoke(self, node: str, actor: ActorRef, call: Invocation) -> Any:
@@ -91,7 +91,7 @@ class Client:
 
     Args:
         number: the index of this client.
-        rng: decides what it asks, and when.
+        rng: the random stream that chooses the client's calls and their timing.
 
     Attributes:
         in_flight_max: the most calls, or sequences of calls, that are in flight at a time.
@@ -135,7 +135,7 @@ class Client:
         await asyncio.sleep(self._rng.expovariate(SECOND_NS / self._plan.think_ns_mean))
 
     async def _once(self) -> None:
-        """One call, or a few that belong together."""
+        """Makes one call, or a few related calls."""
         raise NotImplementedError
 
     def _any_node(self) -> str:
@@ -246,7 +246,7 @@ class SessionClient(Client):
         self._sessions = 0
 
     async def _once(self) -> None:
-        """One session from its first call to its last."""
+        """Runs one session from its first call to its last."""
         rng, session = self._rng, Session()
         self._sessions += 1
         name = self._number * 1_000_000 + self._sessions

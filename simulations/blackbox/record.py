@@ -29,18 +29,18 @@ class Request:
 
     Attributes:
         number: position in the record.
-        kind: what was asked for.
-        node: which node was asked.
+        kind: the kind of request.
+        node: the node that was called.
         target: name of the actor, or key of the set.
-        element: what the call adds or writes; no other call does the same.
+        element: the value that the call adds or writes, which is unique to this call.
         expected: the expected value of a compare-and-set; empty for none.
         session: number of the client's session.
-        operation_id: under which it was sent, and sent again while its outcome was unknown; empty for none.
-        began_ns, ended_ns: when it was asked, and when the client knew the outcome.
-        outcome: what the client knows.
+        operation_id: the id with which the call is retried while its outcome is unknown; empty for none.
+        began_ns, ended_ns: when the call began, and when the client learned its outcome.
+        outcome: the outcome as the client knows it.
         reason: the error's code and message.
-        answer: what came back; None also for a repeat under an operation id, whose first answer is not kept.
-        is_by_newcomer: the node that answered was on no voter list yet, or on its own alone.
+        answer: the result. It is None for a deduplicated retry, because the first result is not stored.
+        is_by_newcomer: the node that answered was not yet on any voter list other than its own.
         has_token: the outcome is unknown, but later reads of the session wait for the update.
     """
 
@@ -74,7 +74,7 @@ class Record:
 
     Attributes:
         nodes: size of the mesh.
-        requests: in order of their start.
+        requests: all requests, in order of their start.
         finals: by target and node, the elements that the node showed after the heal.
         losses: (node, time) of each loss of a disk.
         still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
@@ -92,11 +92,11 @@ class Record:
     clocks_erred: bool = False
 
     def of(self, *kinds: Kind) -> Iterator[Request]:
-        """The requests of some kinds."""
+        """Returns the requests of the given kinds."""
         return (request for request in self.requests if request.kind in kinds)
 
     def held(self, target: str) -> Mapping[str, tuple[str, ...]]:
-        """What each node showed of a target after the heal."""
+        """Returns the elements of a target that each node showed after the faults ended."""
         return self.finals.get(target, {})
 
     def is_owed(self, request: Request) -> bool:

@@ -195,7 +195,7 @@ class BlackBoxWork(Workload):
         )
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actors to what a host offers."""
+        """Declares the actors on a host."""
         del node, rng, clock
         actors.declare(system)
 
@@ -208,11 +208,11 @@ class BlackBoxWork(Workload):
         self._work.stop()
 
     def opened(self, node: SimulatedNode) -> None:
-        """A node's engine runs."""
+        """Tells the clients that a node has started."""
         self._loop.call_soon(self._work.opened, node.name)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Breaks the connections to a node whose process has ended."""
         self._mesh.lost(node)
 
     def close(self) -> None:

@@ -48,7 +48,7 @@ class BlackBox:
     """All black-box clients of one mesh.
 
     Args:
-        stream: the random stream of a client, by its kind and number.
+        stream: returns a client's random stream, given its kind and number.
 
     Attributes:
         is_done: every target was read at every node.
@@ -69,7 +69,7 @@ class BlackBox:
         ]
 
     async def work(self) -> None:
-        """Runs the clients until `stop`; then waits for what is still to come, and takes the final reads."""
+        """Runs the clients until `stop`, waits for delayed calls and for convergence, and takes the final reads."""
         await asyncio.gather(*(client.work() for client in self._clients))
         give_up_ns = self._mesh.now_ns() + int((self._plan.later_s_max + LATE_S) * SECOND_NS)
         await self._read_all(self._targets())

@@ -23,9 +23,9 @@ class Deed:
     """One operation of one call, with whether a given node has applied it.
 
     Attributes:
-        operation: what was done.
-        call: the call that did it.
-        index: its place among the operations of the call.
+        operation: the operation.
+        call: the call that contained the operation.
+        index: the operation's position in the call.
         is_applied: whether this node has applied it. Other deeds may have seen it even if not.
     """
 

@@ -1,4 +1,4 @@
-"""Checker of logs: an error that production code logs during a run is a broken promise, unless a fault explains it."""
+"""Checker of logs: an error that production code logs during a run is a violation, unless a fault explains it."""
 
 import logging
 from collections.abc import Callable, Iterator

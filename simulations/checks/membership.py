@@ -12,7 +12,7 @@ from simulations.clients.history import History
 
 MemberChecker = Callable[[History], list[str]]
 
-# A machine's clock may run fast or slow by a twentieth, and a round is as long as that clock says.
+# A machine's clock may run 5% fast or slow, and a probe's duration is measured by that clock.
 _CLOCK_SLACK: Final = 8
 
 

@@ -266,7 +266,7 @@ def unwritten(deeds: Sequence[Deed], value: PlainValue) -> str:
 
 
 def documents(deeds: Sequence[Deed], value: PlainValue) -> str:
-    """The object `o` is a map of puts; the list `l` holds what was inserted and no removal took, in some order."""
+    """The object `o` is a map of puts. The list `l` holds the inserted items that were not removed, in any order."""
     held = value if isinstance(value, dict) else {}
     fields = [replace(deed, operation=meant) for deed in deeds if (meant := _meant_for_field(deed)) is not None]
     problem = latest_puts(fields, held.get("o"))

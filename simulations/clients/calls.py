@@ -31,11 +31,11 @@ class CallServer:
     """Passes clients' calls to the engine of one node process.
 
     Args:
-        engine: of the node.
-        loop: of the node's process.
-        scheduler: virtual time.
-        trace: gets every reply.
-        node: name, for the trace.
+        engine: the node's engine.
+        loop: the event loop of the node's process.
+        scheduler: provides virtual time.
+        trace: records every reply.
+        node: the node's name, for the trace.
 
     Attributes:
         edge: the service `State`.
@@ -58,7 +58,7 @@ class CallServer:
         self._loop.call_soon(self._begin, call)
 
     def lost(self) -> None:
-        """The process is gone."""
+        """Ends all open calls with an unknown outcome, because the node's process has ended."""
         for number in list(self._open):
             self._complete(number, Outcome.UNKNOWN, "the node is gone")
 

@@ -55,38 +55,38 @@ class Call:
 
     Attributes:
         number: position in the history.
-        client: who called.
-        node: which node was called.
+        client: the number of the client that made the call.
+        node: the node that was called.
         key: the entry, or the key prefix for a list.
-        others: further entries, which the update changes in the same event, by the same operations.
+        others: further entries, to which the update applies the same operations in the same event.
         operations: the requested operations, replaced by the applied operations once `ran_on` is set. A handler omits
             removals of missing items. Empty for a read.
-        is_update: whether it asked for a change.
-        route: how it gets there.
-        level: how many voters the update, or the read, asks for.
+        is_update: whether the call is an update.
+        route: how the call reaches the entry.
+        level: the consistency level of the update or read.
         needed: the size of that quorum, by the voter list of the node that answered.
         voters: all nodes that were on that list between the request and the reply.
         operation_id: the id that deduplicates retries; empty for none.
-        attempts: how often it was sent, with an operation id.
+        attempts: how often the call was sent; more than once only with an operation id.
         is_deletion: an update that deletes the entry.
-        is_list: a read of all entries whose keys begin as `key` does.
+        is_list: a read of all entries whose keys have `key` as their prefix.
         after: number of the call whose session token this read sends, or None.
-        brought: that token.
+        brought: the session token that the read sends.
         token: the session token of the reply.
         ttl_ms: the TTL that the update sets, or None.
-        timeout_ns: when the client stops waiting, counted from the call.
+        timeout_ns: the client's timeout.
         invoked_ns: when the call started.
         completed_ns: when the client knew the outcome.
-        outcome: what the client knows.
+        outcome: the outcome as the client knows it.
         reason: the node's error message.
-        ran_on: the node where the update was applied; empty before.
-        order: greater than that of all updates that were applied before, on whatever node.
+        ran_on: the node where the update was applied; empty until then.
+        order: a sort key that is greater than that of every update applied earlier on any node.
         event: the dots that an update took; None for a no-op, a read, or a call that never reached a node.
         visible: the events that the update could see when it was computed.
         events: all events that the call produced, in order; more than one only with an operation id.
         times_applied: how many events the call produced.
-        wall_ms: the node's wall clock when a change with a ttl was made, and when a read was.
-        most_ms: the latest that more than half of the wall clocks had shown when a read was made.
+        wall_ms: the node's wall clock at the time of a read, or of an update with a TTL.
+        most_ms: for a read, the latest time that more than half of the wall clocks had reached.
         value: the result of a read or of an update at the edge; for a list, the values by key.
         at_risk_ns: for an update that did not wait for a disk, the last crash before it had to be synced.
         may_be_lost: whether such a crash left no running node with the update.
@@ -142,8 +142,8 @@ class Conclusion:
         node: the observing node.
         member: the member that changed.
         change: the kind of change.
-        incarnation: of the member, from then on.
-        before: its incarnation until then; None for one that was not known.
+        incarnation: the member's incarnation after the change.
+        before: its incarnation before the change; None if the member was unknown.
     """
 
     node: str
@@ -168,9 +168,9 @@ class WatchRecord:
     """The events that one watch received, across all its connections.
 
     Attributes:
-        reader: who watches.
-        prefix: of the keys that are watched.
-        type_name: of the entries that are watched; empty for all.
+        reader: the number of the watching client.
+        prefix: the key prefix that is watched.
+        type_name: the data type that is watched; empty for all types.
         steps: (node, event) in order.
         is_over: a node ended the watch or refused to resume it, so it need not match the final state.
     """
@@ -187,10 +187,10 @@ class StopRecord:
     """A request to stop an actor.
 
     Attributes:
-        node: which node was asked.
-        actor: name.
-        invoked_ns, completed_ns: when it was asked, and when it was over.
-        outcome: what was answered.
+        node: the node that received the request.
+        actor: the actor's name.
+        invoked_ns, completed_ns: when the request began and ended.
+        outcome: the outcome of the request.
     """
 
     node: str
@@ -214,7 +214,7 @@ class History:
     """Everything recorded in one run.
 
     Attributes:
-        calls: in order of their start.
+        calls: all calls, in order of their start.
         wipes: (node, time) of each disk loss, which voids the guarantee for updates that only that disk held.
         still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
         has_second_mesh: most nodes lost their disks, and formed a new mesh because they could not reach the others.
@@ -224,13 +224,13 @@ class History:
         updates: how often an update was applied.
         conclusions: the membership changes of all nodes, in order.
         answers: the acknowledged probes.
-        runs: from when to when the processes of each node ran; None as an end for those that still do.
+        runs: for each node, the (start, end) times of its processes. The end is None while a process runs.
         ended_ns: when the final states were taken.
         clocks_erred: a wall clock was wrong for a while.
-        clocks_jumped: a wall clock went back, or far ahead, at once.
-        watches: in order of their start.
-        stops: of actors, in order of their start.
-        restored: starts on backups.
+        clocks_jumped: a wall clock jumped backwards or far ahead.
+        watches: all watches, in order of their start.
+        stops: the requests to stop an actor, in order of their start.
+        restored: one record for each start of a node from a backup.
     """
 
     calls: list[Call] = field(default_factory=list)
@@ -288,9 +288,9 @@ class History:
         """Marks the updates that a crash may have lost: no running node has them, and their sync was not yet due.
 
         Args:
-            holders: what is applied at each node that still runs.
-            durability: the interval of an entry's mode.
-            now_ns: when.
+            holders: the applied set of each node that is still running.
+            durability: returns the sync interval of an entry's durability mode, in milliseconds.
+            now_ns: the time of the crash.
         """
         for call in self.calls:
             if call.event is None or call.may_be_lost or not (interval_ms := durability(call.key)):
@@ -321,11 +321,11 @@ class FinalState:
     """The state of one node at the end of a run.
 
     Attributes:
-        node: its name.
+        node: the node's name.
         digest: the replica's own digest of the system.
-        values: all entries.
-        applied: events.
-        queued_bytes: what waits on its links.
+        values: the values of all entries.
+        applied: the events that the node has applied.
+        queued_bytes: the bytes that are queued on its links.
     """
 
     node: str
@@ -363,7 +363,7 @@ def including(applied: Applied, event: EventRun) -> Applied:
 
 
 def follows(event: EventRun | None, other: EventRun | None) -> bool:
-    """Whether an event is a later one of the same replica, in the same shard."""
+    """Whether `event` comes after `other` in the same replica and shard."""
     if event is None or other is None:
         return False
     return (event.shard, event.replica_id) == (other.shard, other.replica_id) and event.first > other.first

@@ -1,7 +1,7 @@
 """Operation mixes: one generator for each data type, over few elements and keys so that calls conflict.
 
-Elements that Python takes for equal (`1`, `True`, `1.0`) are among them. Each value of a register is written by one
-call only, so a value that nobody wrote, or an overwritten one, is recognised.
+The elements include values that Python treats as equal (`1`, `True`, `1.0`). Each register value is written by only one
+call, so the checkers can recognise an invented or overwritten value.
 """
 
 import random
@@ -31,10 +31,10 @@ class Drawing:
     """The inputs of an operation generator.
 
     Attributes:
-        rng: of the client.
-        elements: of sets.
+        rng: the client's random stream.
+        elements: the elements that set operations choose from.
         unique: text that no other call writes.
-        padding: this much is added to values, for large states.
+        padding: the number of characters to append to values, to make states large.
     """
 
     rng: random.Random
@@ -51,7 +51,7 @@ class Drawing:
         return self.rng.randint(1, AMOUNT_MAX)
 
     def element(self) -> PlainValue:
-        """An element of a set."""
+        """Draws an element for a set operation."""
         element = self.rng.choice(self.elements)
         return element + "." * self.padding if self.padding and isinstance(element, str) else element
 

@@ -1,6 +1,6 @@
 """Operator that stops actors while they are called, as `Actors.Stop` does.
 
-The checkers of the calls see whether an acknowledged call is lost; `simulations.checks.stops` has the other promises.
+The checkers of calls detect an acknowledged call that is lost. `simulations.checks.stops` checks the rest.
 """
 
 import random

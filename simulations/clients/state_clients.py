@@ -1,7 +1,7 @@
 """Clients of the service `State`: levels, session tokens, batches, operation ids, expiry, and deletions.
 
-Each client has one call at a time, and its calls are in the history of all clients. Levels and tokens are tried on sets
-that only grow, whose elements are added once: so it is known exactly what a read has seen.
+Each client makes one call at a time, and records it in the shared history. Levels and tokens are tested on sets that
+only grow and get each element once, so a read's result shows exactly which updates it has seen.
 """
 
 import random
@@ -56,9 +56,9 @@ FADING_KEYS: Final = 8
 
 
 def state_actors(plan: StatePlan | None) -> dict[str, str]:
-    """The actors of these clients, name to data type.
+    """Returns the data type of each actor that these clients call, by name.
 
-    Read actions of those whose states only grow may name a level; the others are deleted while they are called.
+    The read actions of actors with grow-only states may name a level. The other actors are deleted during calls.
     """
     keys = 0 if plan is None else plan.keys
     return {f"{prefix}{index}": "ORSet" for prefix in (SURE_PREFIX, DROPPED_PREFIX) for index in range(keys)}

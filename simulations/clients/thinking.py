@@ -32,9 +32,9 @@ class ThinkingClient:
 
     Args:
         habits: think time and stickiness.
-        mesh: where it calls.
-        rng: decides what it does, and when.
-        scheduler: has the time.
+        mesh: the nodes to call.
+        rng: the random stream that chooses the client's calls and their timing.
+        scheduler: provides virtual time.
     """
 
     def __init__(self, habits: Habits, mesh: Mesh, *, rng: random.Random, scheduler: Scheduler) -> None:
@@ -46,11 +46,11 @@ class ThinkingClient:
         self._is_stopped = False
 
     def start(self) -> None:
-        """Begins to call."""
+        """Starts making calls."""
         self._think()
 
     def stop(self) -> None:
-        """Begins no new call."""
+        """Stops starting new calls."""
         self._is_stopped = True
 
     def _think(self, _answered: object = None) -> None:

@@ -1,6 +1,6 @@
 """Model of a watch's reader: the snapshot with every change applied, each checked against the value it replaces.
 
-A change names the value that was shown before. If the model holds another one, a change was left out or came twice.
+A change includes the previous value. If the model holds a different value, a change was skipped or duplicated.
 """
 
 from collections.abc import Mapping
@@ -20,8 +20,8 @@ class WatchModel:
     """The state that a watch has shown.
 
     Attributes:
-        is_complete: a snapshot is there, whole.
-        entries: what each entry reads as; sets by the bytes of their elements.
+        is_complete: whether a complete snapshot has been received.
+        entries: the value of each entry. A set is a dict whose keys are the encoded elements.
     """
 
     def __init__(self) -> None:

@@ -70,7 +70,7 @@ class Connection(EdgeContext):
     # --- the node's side
 
     def open(self, request: state_pb2.WatchStateRequest) -> None:
-        """The request arrives at the node."""
+        """Starts serving the watch request at the node."""
         self._task = self.node.loop.create_task(self._serve(request))
 
     async def write(self, message: Any) -> None:
@@ -82,7 +82,7 @@ class Connection(EdgeContext):
             await self._room.wait()
 
     def lost(self) -> None:
-        """The node's process is gone."""
+        """Breaks the connection, because the node's process has ended."""
         self._pipe.put(None)
 
     async def _serve(self, request: state_pb2.WatchStateRequest) -> None:
@@ -125,7 +125,7 @@ class Reader:
     """A client that watches state for the whole run.
 
     Attributes:
-        loop: of its process.
+        loop: the event loop of the reader's process.
     """
 
     def __init__(
@@ -166,16 +166,16 @@ class Reader:
         self.loop.call_soon(self._calmed.set)
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Breaks the connection if it leads to this node, whose process has ended."""
         if self._connection is not None and self._connection.node is node:
             self._connection.lost()
 
     def close(self) -> None:
-        """Ends its process."""
+        """Ends the reader's process."""
         self.loop.kill()
 
     def is_unlucky(self) -> bool:
-        """Whether the connection breaks now."""
+        """Randomly decides whether the connection breaks now."""
         return not self._is_calm and self._rng.random() < self._plan.away
 
     def unwell(self) -> list[str]:

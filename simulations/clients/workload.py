@@ -63,7 +63,7 @@ def is_brief(key: EntryKey) -> bool:
 
 
 def actors_of(plan: WorkloadPlan) -> dict[str, str]:
-    """The actors that hosts offer: one for each entry, name to data type."""
+    """Returns the data type of each actor that hosts offer, by name. There is one actor for each entry."""
     names = {f"{name}-{index}": name for name, _ in plan.mix for index in range(plan.keys)}
     return names | {f"{UP_PREFIX}{index}": COUNTER for index in range(plan.keys)}
 

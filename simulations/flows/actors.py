@@ -48,7 +48,7 @@ class FlowHandlers:
         self._scheduler = scheduler
 
     def note(self, ctx: Context[Any], errand: int, part: Part, index: int = 0) -> None:
-        """Records that a handler runs."""
+        """Records a run of a handler."""
         now_ns = self._scheduler.now_ns
         step = Step(errand=errand, actor=ctx.actor, part=part, index=index, node=self._node, at_ns=now_ns)
         self._book.steps.append(step)
@@ -72,7 +72,7 @@ class FlowHandlers:
         return ctx.forward(RUNNER.name, Part.AGAIN if errand.way is Way.RING else Part.FINISH)
 
     def declare(self, system: System) -> None:
-        """Adds the actors to what the host offers."""
+        """Declares the actors on a host."""
         handlers = self
 
         class Clerk:

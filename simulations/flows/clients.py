@@ -92,7 +92,7 @@ class ListenerCheck:
         return [name for name, node in self._mesh.nodes.items() if node.is_ready][-CALLED_MAX:]
 
     def _look(self) -> None:
-        if (joined := self.joined()) != self._joined:  # a node is back that alone knew of an instance
+        if (joined := self.joined()) != self._joined:  # a node has returned that was the only one to know an instance
             self._joined = joined
             self._heard.clear()
         errand = self._errand

@@ -52,7 +52,7 @@ class ErrandEndpoint:
         node.when_ready(partial(self._begin, node, errand))
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the open errands at a node whose process has ended."""
         for at, errand, _ in list(self._open.values()):
             if at is node:
                 self._complete(errand, Outcome.UNKNOWN, "the node is gone")

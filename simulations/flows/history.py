@@ -25,8 +25,8 @@ class Part(enum.StrEnum):
 
     BEGIN = "begin"
     EFFECT = "effect"
-    HEAR = "hear"  # a message of the channel, by an action of the listener's choice
-    RECEIVE = "receive"  # the same, by the default action
+    HEAR = "hear"  # a topic's message, delivered to an action that the subscriber names
+    RECEIVE = "receive"  # a topic's message, delivered to the default action
     FINISH = "finish"
     AGAIN = "again"
     JOIN = "join"  # the first call of an instance, which listens from then on
@@ -37,19 +37,19 @@ class Errand:
     """A client's call that starts a workflow, with the effects that its first handler must request.
 
     Attributes:
-        number: position in the history; the payload.
-        node: which node was called.
-        actor: who gets it first.
-        action: of that actor.
-        effects: how many side effects it has.
-        is_told: whether it is broadcast.
-        way: what its answer is.
-        fails: the handler raises after it has asked for everything.
+        number: the errand's position in the history, which is also the call's argument.
+        node: the node that was called.
+        actor: the actor that the client calls.
+        action: the action that the client calls.
+        effects: the number of side effects that the handler requests.
+        is_told: whether the handler broadcasts the number.
+        way: how the workflow continues, which determines the reply.
+        fails: the handler raises an error after it has requested all effects.
         is_kept: the handler writes the number into its state.
-        invoked_ns, completed_ns: when it was asked, and when the client knew the outcome.
-        outcome: what the client knows.
+        invoked_ns, completed_ns: when the call began, and when the client learned its outcome.
+        outcome: the outcome as the client knows it.
         reason: the node's error message.
-        answer: what came back.
+        answer: the result that the client received.
     """
 
     number: int
@@ -73,12 +73,12 @@ class Step:
     """One run of a handler.
 
     Attributes:
-        errand: number.
-        actor: name of who ran.
-        part: what for.
-        index: which of several effects.
-        node: where.
-        at_ns: when.
+        errand: the number of the errand.
+        actor: the name of the actor.
+        part: the handler's role in the workflow.
+        index: the position among the errand's side effects.
+        node: the node whose host ran the handler.
+        at_ns: the virtual time of the run.
     """
 
     errand: int
@@ -103,11 +103,11 @@ class Subscription:
     """One subscription of a client, from its request until the client or the node is gone.
 
     Attributes:
-        ear: who listens.
-        node: where.
-        opened_ns: when the node said that it listens; None before.
-        closed_ns: when it was over; None while it lasts.
-        heard: in order.
+        ear: the number of the subscribing client.
+        node: the node that the client subscribed at.
+        opened_ns: when the node confirmed the subscription; None until then.
+        closed_ns: when the subscription ended; None until then.
+        heard: the received messages, in order.
     """
 
     ear: int
@@ -117,7 +117,7 @@ class Subscription:
     heard: list[Heard] = field(default_factory=list)
 
     def has_heard(self, errand: int) -> bool:
-        """Whether a message came."""
+        """Whether the client received this errand's broadcast."""
         return any(message.errand == errand for message in self.heard)
 
 
@@ -126,9 +126,9 @@ class FlowHistory:
     """Everything recorded about workflows and topics in one run.
 
     Attributes:
-        errands: in order of their start.
-        steps: in order of their start.
-        sessions: in order of their start.
+        errands: the clients' calls, in order of their start.
+        steps: the handler runs, in order of their start.
+        sessions: the clients' subscriptions, in order of their start.
     """
 
     errands: list[Errand] = field(default_factory=list)

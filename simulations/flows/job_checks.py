@@ -57,7 +57,7 @@ def no_start_after_the_end(order: Order) -> Iterator[str]:
 
 
 def one_execution_at_a_time(order: Order) -> Iterator[str]:
-    """Two executions overlap only if the node of the second had no link to tell the first, or no majority."""
+    """Two executions overlap only if their nodes had no link, or if one of the nodes had no majority."""
     for number, later in enumerate(order.executions):
         for earlier in order.executions[:number]:
             is_told = earlier.node == later.node or (earlier.node in later.linked and not later.was_isolated)

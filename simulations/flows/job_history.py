@@ -19,10 +19,11 @@ class Execution:
     """One run of a job's handler. Its result is its `serial`, so no two runs return the same result.
 
     Attributes:
-        linked: the nodes that its node had a working link to, from the start and for long enough to tell them.
+        linked: the nodes that its node had a working link to, from the start and long enough to notify them.
         was_isolated: its node had been without a majority for the grace period, or had no voter list.
         ended_ns: when it returned, raised or was cancelled; 0 while it runs, or if it was lost with its host.
-        was_suspected: its node ended, or a current node missed it, around that time. That justifies a takeover.
+        was_suspected: its node stopped at about that time, or a node with a majority lost contact with it. Either
+            justifies a takeover.
         is_interrupted: the handler was cancelled.
         has_returned: it ran to its end without an error.
     """
@@ -45,7 +46,7 @@ class Report:
     Attributes:
         outcome: the serial of an execution, `CANCELLED`, or the name of an error code.
         generation: how often an operator had retried the job.
-        voters: how many the reporting node knew.
+        voters: the number of voters that the reporting node knew.
         decider: the node whose disk alone may have decided the outcome; empty if a majority must have confirmed it.
         is_local: the job was accepted and decided without a majority.
         is_provisional: one of the documented limits allows this outcome to be replaced.
@@ -73,7 +74,7 @@ class Order:
         submitted_at: the nodes that may have received a submission, with the time of the first.
         created_at: the nodes that received a submission while they had no record of the job.
         accepted_at: the nodes that acknowledged a submission.
-        is_cancelled, is_retried: a client has asked for that.
+        is_cancelled, is_retried: whether a client has requested a cancellation, or a retry.
     """
 
     number: int

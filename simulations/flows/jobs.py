@@ -1,7 +1,7 @@
 """The workload of jobs: handlers with distinct results that fail, time out, are cancelled and are submitted again.
 
-`job_clients` makes the requests and `job_checks` judges the history. This module runs the handlers, and checks what
-needs a view of the running mesh: that no job is lost, that limits hold, and that no due job waits beside a free slot.
+`job_clients` makes the requests and `job_checks` checks the history. This module runs the handlers, and checks the
+guarantees that need a view of the running mesh: no job is lost, limits hold, and no due job waits while a slot is free.
 """
 
 import asyncio
@@ -76,7 +76,8 @@ class JobWork(Workload):
         self._executions: list[Execution] = []
         self._hosts: dict[str, _Host] = {}
         self._violations: list[str] = []
-        # By job: for how many samples it has waited beside a free slot. Ended jobs are not sampled again.
+        # For each job, the number of samples in which it waited although a slot was free. Ended jobs are not sampled
+        # again.
         self._stalls: dict[int, int] = {}
         self._ended: set[int] = set()
         # When each node was last seen without a majority, and when any node was last the survivor of two voters.
@@ -113,7 +114,7 @@ class JobWork(Workload):
     # --- handlers
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actor to what a host offers."""
+        """Declares the actor on a host."""
         del clock
         work = self
         host = self._hosts[node] = _Host(self._mesh.nodes.get(node))
@@ -299,7 +300,7 @@ class JobWork(Workload):
         return is_offered and all(node.name in other.known_to_offer() for other in nodes if other is not node)
 
     def stop(self) -> None:
-        """Stops the clients. Later executions are short, or a queue of long ones would outlast the wait for them."""
+        """Stops the clients, and shortens later executions so that the queue drains before the run ends."""
         self._job_ns_max = min(self._job_ns_max, SECOND_NS)
         for client in self._clients:
             client.stop()
@@ -314,7 +315,7 @@ class JobWork(Workload):
         self._is_closed = True
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Records that a node's process has ended, which justifies a takeover of its jobs."""
         self._missed_ns.setdefault(node.name, []).append(self._scheduler.now_ns)
         for execution in self._just_begun(node.name):
             execution.linked.clear()
@@ -382,7 +383,7 @@ class JobWork(Workload):
         return [f"jobs: {text}" for text in found[:10]]
 
     def counted(self) -> Mapping[str, int]:
-        """Returns what happened, for the report."""
+        """Returns event counts for the report."""
         outcomes = Counter(order.reports[-1].outcome for order in self._orders if order.reports)
         return {
             "job.submitted": len(self._orders),
@@ -394,7 +395,11 @@ class JobWork(Workload):
 
 
 def _needs_only_a_slot(job: Job) -> bool:
-    """A suspect also needs a host without a suspect, and a due time depends on clocks that may be wrong."""
+    """Whether a job waits only for a free slot.
+
+    A job that is suspected of crashing hosts also needs a host without another such job, and a due time depends on
+    clocks that may be wrong.
+    """
     return job.phase is JobPhase.WAITING and job.due_ms == 0 and not job.is_suspect and job.ending is None
 
 

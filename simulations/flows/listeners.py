@@ -62,7 +62,7 @@ class ChannelClient(EdgeContext):
         self._is_calm = True
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the subscription if it is at this node, whose process has ended."""
         if self._node is node:
             self._close()
 
@@ -71,7 +71,7 @@ class ChannelClient(EdgeContext):
         """Whether a node has confirmed the subscription."""
         return self._session is not None and self._session.opened_ns is not None
 
-    # --- what the node does
+    # --- called by the node
 
     async def send_initial_metadata(self, initial_metadata: Sequence[tuple[str, str]]) -> None:
         """Records that the node has confirmed the subscription."""

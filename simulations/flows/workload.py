@@ -60,7 +60,7 @@ class FlowWork(Workload):
         self._roll = ListenerCheck(mesh, scheduler=scheduler, endpoint=endpoint, book=book, history=history)
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actors to what a host offers."""
+        """Declares the actors on a host."""
         del rng, clock
         FlowHandlers(node, book=self.book, scheduler=self._scheduler).declare(system)
 
@@ -80,7 +80,7 @@ class FlowWork(Workload):
         self._roll.begin()
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the calls and subscriptions at a node whose process has ended."""
         self._endpoint.lost(node)
         for ear in self._ears:
             ear.lost(node)

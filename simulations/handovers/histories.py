@@ -65,7 +65,7 @@ class HandoverMesh:
             repair_chunks_in_flight=self.rng.choice((1, 4)),
             audit_interval_ns=2 * SECOND_NS,
         )
-        # What was added and not removed, by key.
+        # The elements that were added and not removed, by key.
         self._expected: dict[str, set[str]] = {key: set() for key in keys()}
         # The entry that a node has lost, if any.
         self._lost = ""

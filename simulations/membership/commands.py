@@ -30,7 +30,7 @@ _JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON obj
 @_FOLDER
 @_JSON
 def swim(members: tuple[int, ...], periods: int, trials: int, seed: int, folder: Path | None, *, as_json: bool) -> None:
-    """Messages per member and period, and times to detect a failure, by size."""
+    """Measures messages per member and period, and failure detection times, by cluster size."""
     sizes = members or scale.SIZES
     options = _checked(lambda: scale.ScaleOptions(sizes=sizes, periods=periods, trials=trials, seed=seed))
     report = scale.report(options, progress=_progress)
@@ -69,7 +69,7 @@ def lifeguard(  # noqa: PLR0913 - one parameter for each option of the command
     folder: Path | None,
     as_json: bool,
 ) -> None:
-    """False positives with members that stop: SWIM, each part of Lifeguard, all."""
+    """Counts false positives while members pause: for SWIM, each part of Lifeguard, and all parts."""
     default = anomalies.LifeguardOptions()
     options = _checked(
         lambda: anomalies.LifeguardOptions(
@@ -102,7 +102,7 @@ def lifeguard(  # noqa: PLR0913 - one parameter for each option of the command
 @click.option("--first-block", type=click.IntRange(min=0), default=0, help="Go on where an earlier run ended.")
 @_JSON
 def fuzz(packets: int, seed: int, first_block: int, *, as_json: bool) -> None:
-    """Random and mutated packets: no exception, memory flat, bounded tables."""
+    """Sends random and mutated packets, and checks for exceptions, memory growth and unbounded tables."""
     done: list[fuzzing.BlockResult] = []
     failure: str | None = None
     try:
@@ -131,7 +131,7 @@ def fuzz(packets: int, seed: int, first_block: int, *, as_json: bool) -> None:
 @click.option("--cap", type=click.IntRange(min=17), default=10_000, show_default=True, help="members_max.")
 @_JSON
 def flood(members: int, cap: int, *, as_json: bool) -> None:
-    """Synthetic members against the cap of the table."""
+    """Announces synthetic members, and checks that the member table stays within its limit."""
     try:
         report = fuzzing.flood(members=members, members_max=cap)
     except fuzzing.FuzzFailure as error:

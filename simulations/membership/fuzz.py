@@ -1,9 +1,9 @@
 """Fuzzing of one membership machine: random bytes, mutated packets, and valid packets with absurd content.
 
-Packets come in *blocks*. A block is a function of the seed and its number, so a long run can be cut into several, and
-each failure replays alone. After every block the machine must still work, its tables must be within their bounds, and
-the memory of the process must not have grown. A second machine, which has a key, gets the same packets: a packet that
-is not sealed with the key may not change its table or make it answer.
+Packets come in *blocks*. A block depends only on the seed and its number, so a long run can be split, and each failure
+can be replayed alone. After every block the machine must still work, its tables must be within their bounds, and the
+process's memory must not have grown. A second machine, which has a key, gets the same packets. A packet that is not
+encrypted with that key must neither change its table nor cause a response.
 """
 
 from collections.abc import Iterator
@@ -40,7 +40,7 @@ VERSIONS: Final = LAN.versions.wire
 
 
 class FuzzFailure(Exception):
-    """A promise was broken; the message names seed, block and packet."""
+    """A guarantee was violated. The message names the seed, the block and the packet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +55,10 @@ class BlockResult:
 
 
 def run_blocks(*, packets: int, seed: int, first_block: int = 0) -> Iterator[BlockResult]:
-    """Runs blocks until that many packets were given.
+    """Runs blocks until `packets` packets have been sent.
 
     Raises:
-        FuzzFailure: at the first broken promise.
+        FuzzFailure: at the first violated guarantee.
     """
     block = first_block
     rss_bytes: int | None = None
@@ -147,15 +147,16 @@ class Packets:
     """Draws hostile packets.
 
     Args:
-        rng: where they come from.
+        rng: the random stream that generates the packets.
     """
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
-        self._layers = PacketLayers(keyring=Keyring([bytes(16)]), entropy=rng.randbytes)  # a key nobody has
+        # a key that neither machine has
+        self._layers = PacketLayers(keyring=Keyring([bytes(16)]), entropy=rng.randbytes)
 
     def draw(self) -> bytes:
-        """One packet: a tenth random bytes, half mutated, the rest well-formed with absurd content."""
+        """Draws a packet: 10% are random bytes, 50% are mutated, and the rest are well-formed with absurd content."""
         rng = self._rng
         share = rng.random()
         if share < 0.1:
@@ -268,7 +269,7 @@ def _announcement(name: str, number: int) -> bytes:
 
 
 def resident_bytes() -> int:
-    """Resident memory of this process; 0 where the system does not say."""
+    """Returns the resident memory of this process, or 0 if the system does not report it."""
     try:
         return int(Path("/proc/self/statm").read_text().split()[1]) * 4_096
     except OSError:

@@ -1,18 +1,18 @@
 """Lifeguard's interval experiment: false positives with members that stop now and then, for each part of Lifeguard.
 
-The anomaly, as in the paper: C members of 128 stop at the same instant, stay so for D, run for I, stop again, until the
-time is up. While stopped they neither read nor send, and what arrives waits for them. A *false positive* is a
-declaration of death about a member that never stopped; a *healthy* one is made by a member that never stopped either.
-Declarations about members that did stop are counted apart: a failure detector is right to take them for dead.
+The anomaly is that of the paper: C of 128 members stop at the same instant for a duration D, run for an interval I, and
+repeat this until the experiment ends. While stopped they neither read nor send, and incoming packets are queued. A
+*false positive* is a declaration of death about a member that never stopped. It is *healthy* if the declaring member
+never stopped either. Declarations about stopped members are counted separately, because they are correct.
 
-Stopped means, as in the paper, that each activity of a member (probing, gossip, exchanges) blocks where it next wants
-to send, and nothing is read; suspicions go on to run out meanwhile. When a member wakes, it works off what waited, one
-packet or timer in 50 us, in random order among its activities. That time matters: with intervals of a few milliseconds
-a member is stopped again before its doubts have left it, they ripen to a declaration while it stands, and then this is
-the first that anybody hears, so that healthy members believe it. With work that takes no time every doubt leaves at
-once and is refuted, and healthy members never have a false positive. `blocks_at_send=False` is what a stopped *process*
-of ours does instead (SIGSTOP): everything stands still, and the event loop takes waiting packets first, so it finds
-acks and refutations before it doubts anybody.
+As in the paper, a stopped member reads nothing, and each of its activities (probing, gossip, exchanges) blocks at its
+next send. Its suspicion timers keep running. When the member resumes, it processes its backlog at 50 us per packet or
+timer, in random order among its activities. That processing time matters. With intervals of a few milliseconds, a
+member is stopped again before it has sent its suspicions. They expire while it is stopped, so the first message that
+healthy members receive is a declaration of death, which they accept. If processing took no time, every suspicion would
+be sent at once and refuted, and healthy members would have no false positives. `blocks_at_send=False` models a stopped
+*process* of ours instead (SIGSTOP): all activities stop, and on resuming the event loop reads queued packets first, so
+it finds acks and refutations before it suspects any member.
 
 The default points are a small part of the paper's grid, since each run takes half a minute: 16 members that stop for
 16.4 s. Stops have to be longer than the shortest suspicion time (10.5 s for 128 members), or intervals so short that
@@ -63,8 +63,8 @@ class LifeguardOptions:
         durations_s: D, how long they stop.
         intervals_s: I, how long they run in between.
         seconds: length of the part with anomalies, virtual.
-        seeds: repetitions; each has other members stop.
-        blocks_at_send: how a member stops; see above.
+        seeds: one seed for each repetition; the seed chooses the members that stop.
+        blocks_at_send: how a member stops; see the module docstring.
     """
 
     members: int = MEMBERS
@@ -112,9 +112,10 @@ class Counts:
 
     Attributes:
         false_positives: declarations of death about members that never stopped.
-        healthy: those of them that were made at members that never stopped either.
+        healthy: the false positives that occurred at members that never stopped either.
         stopped: declarations about members that did stop.
-        first_detection_s: from the first stop to the first declaration about a member that stopped; None without.
+        first_detection_s: the time from the first stop to the first declaration about a stopped member; None if there
+            was no such declaration.
     """
 
     false_positives: int
@@ -165,7 +166,7 @@ def run_points(points: Sequence[Point], *, jobs: int) -> Iterator[tuple[Point, C
 
 
 def summary(options: LifeguardOptions, results: Sequence[tuple[Point, Counts]]) -> dict[str, Any]:
-    """The figures of all points together, and each part's."""
+    """Returns the totals over all parameter combinations, for each variant."""
     totals = {
         name: {
             "fp": sum(counts.false_positives for point, counts in results if point.variant == name),
@@ -207,5 +208,5 @@ def summary(options: LifeguardOptions, results: Sequence[tuple[Point, Counts]]) 
 
 
 def _ratio(part: int, whole: int) -> float | None:
-    """None where plain SWIM had no false positive: then there is nothing to compare with."""
+    """Returns `part / whole`, or None if `whole` (the false positives of plain SWIM) is 0."""
     return round(part / whole, 5) if whole else None

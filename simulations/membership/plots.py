@@ -12,7 +12,7 @@ class PlotsUnavailable(Exception):
 
 
 def plot_swim(report: Mapping[str, Any], path: Path) -> None:
-    """Traffic by size, and measured against expected times.
+    """Plots traffic by cluster size, and measured against expected detection times.
 
     Raises:
         PlotsUnavailable: matplotlib is not installed; nothing was written.
@@ -32,7 +32,7 @@ def plot_swim(report: Mapping[str, Any], path: Path) -> None:
 
 
 def plot_lifeguard(report: Mapping[str, Any], path: Path) -> None:
-    """False positives of each variant.
+    """Plots the false positives of each variant.
 
     Raises:
         PlotsUnavailable: matplotlib is not installed; nothing was written.

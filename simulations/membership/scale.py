@@ -32,13 +32,13 @@ DETECTION_PERIODS_MAX: Final = 120
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScaleOptions:
-    """What to measure.
+    """The parameters of the scaling experiment.
 
     Attributes:
-        sizes: members, one cluster for each.
+        sizes: the cluster sizes to measure.
         periods: probe periods over which traffic is counted.
-        trials: crashes for each size.
-        seed: decides everything.
+        trials: the number of crashes for each size.
+        seed: the seed of all random choices.
     """
 
     sizes: tuple[int, ...] = SIZES
@@ -55,7 +55,7 @@ class ScaleOptions:
 
 @dataclass(slots=True)
 class Crash:
-    """Times after one crash, in seconds; None for what did not happen."""
+    """Detection times after one crash, in seconds; None if that stage was not reached."""
 
     first_probe_s: float | None = None
     first_suspicion_s: float | None = None

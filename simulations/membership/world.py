@@ -40,14 +40,14 @@ class Node:
     """A simulated member: its SWIM state machine and its process state.
 
     Attributes:
-        name: as the others know it.
-        endpoint: where it listens.
-        swim: the machine.
+        name: the member's name.
+        endpoint: the address that it listens on.
+        swim: its SWIM state machine.
         is_up: false once it crashed.
-        inbox: what waits while it is stopped; None while it runs.
-        blocked: its activities that wait to send while it is stopped; None where nothing of it runs.
-        due_ns: when its timer is set for; None without.
-        wakes: how often it began to catch up.
+        inbox: the inputs that are queued while it is stopped; None while it runs.
+        blocked: its activities that are blocked on sending; None unless it was paused with `blocks_at_send`.
+        due_ns: when its next timer is due; None if no timer is set.
+        wakes: incremented at each pause and resume, which invalidates the pending steps of an earlier catch-up.
     """
 
     __slots__ = ("blocked", "due_ns", "endpoint", "inbox", "is_up", "name", "swim", "wakes")
@@ -75,17 +75,17 @@ class World:
     """A simulated cluster of SWIM members. Equal arguments give an equal run.
 
     Args:
-        seed: decides everything.
+        seed: the seed of all random choices.
         config: options of every member.
         loss: share of datagrams that never arrive.
 
     Attributes:
-        nodes: by endpoint, the crashed too.
-        datagrams: sent so far, by all.
-        datagram_bytes: of these.
-        streams: opened so far, by all.
+        nodes: all members by endpoint, including crashed members.
+        datagrams: the number of datagrams that all members have sent.
+        datagram_bytes: the total size of those datagrams.
+        streams: the number of streams that all members have opened.
         core_ns: real time spent inside machines, codec included.
-        observer: sees every event.
+        observer: called with every event.
     """
 
     def __init__(self, seed: int, *, config: SwimConfig = LAN, loss: float = 0.0) -> None:
@@ -129,8 +129,8 @@ class World:
     def settle(self, members: int) -> list[Node]:
         """Starts members that all know each other, as in a cluster that has long converged.
 
-        Entries are put into the tables directly: joining a thousand members one by one would take longer than all
-        that is to be measured afterwards. They are values, so that all tables share them.
+        The entries are written directly into the tables, because joining a thousand members one by one would take
+        longer than the measurement itself. Entries are immutable, so all tables share them.
         """
         nodes = [self.add(f"m{number}") for number in range(1, members + 1)]
         entries = [node.swim.local for node in nodes]
@@ -154,13 +154,13 @@ class World:
         node.is_up = False
 
     def pause(self, nodes: Iterable[Node], *, blocks_at_send: bool = False) -> None:
-        """Stops members from processing; what arrives waits for them.
+        """Pauses members. Their inputs are queued until they resume.
 
         Args:
-            nodes: who.
-            blocks_at_send: each activity of a member (probing, gossip, exchanges; a suspicion's timer is one, too)
-                goes on until it wants to send, as where only the path of messages is blocked and each is a thread;
-                else everything stands still at once, as in a stopped process.
+            nodes: the members to pause.
+            blocks_at_send: if true, each activity (probing, gossip, exchanges, each suspicion timer) runs until its
+                next send, like a thread whose network is blocked. If false, all activities stop at once, as in a
+                stopped process.
         """
         for node in nodes:
             if node.inbox is None:
@@ -216,7 +216,7 @@ class World:
     # --- time
 
     def run(self, seconds: float) -> None:
-        """Advances the clock through everything that happens."""
+        """Advances the clock by `seconds`, and runs all events that become due."""
         self._scheduler.run_until(self.now_ns + round(seconds * SECOND_NS))
 
     def at(self, seconds: float, action: Callable[[], None]) -> None:
@@ -254,7 +254,7 @@ class World:
 
     def _on_due(self, node: Node, due_ns: int) -> None:
         if node.due_ns != due_ns:
-            return  # an earlier one was set meanwhile
+            return  # an earlier timer has replaced this timer
         node.due_ns = None
         if not node.is_up:
             return
@@ -264,10 +264,10 @@ class World:
         elif (next_ns := node.swim.next_deadline_ns()) is not None and next_ns <= self.now_ns:
             self._tick(node)
         else:
-            self._flush(node)  # that timer was cancelled; set the one for the next
+            self._flush(node)  # this timer was cancelled, so set the next timer
 
     def _tick_stopped(self, node: Node, blocked: dict[Hashable, Blocked]) -> None:
-        """Fires timers of a member whose activities block where they want to send."""
+        """Fires the timers of a paused member whose activities block at their next send."""
         timers = node.swim._timers
         due = []
         while (entry := timers.pop_due(self.now_ns)) is not None:
@@ -286,7 +286,7 @@ class World:
         self._set_timer(node, timers.next_due_ns())
 
     def _input(self, node: Node, step: Callable[[], None]) -> None:
-        """Something arrived at a member."""
+        """Delivers an input to a member, or queues it if the member is paused."""
         if not node.is_up:
             return
         if node.inbox is not None:

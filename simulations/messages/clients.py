@@ -26,7 +26,7 @@ class NodeClient(ThinkingClient):
         self._pending: dict[str, PendingCalls] = {}
 
     def lost(self, node: SimulatedNode) -> None:
-        """Goes on with the next call if the present call was at this node."""
+        """Continues with the next call if the current call was at this node, whose process has ended."""
         self._pending.pop(node.name, None)
         if self._busy_at is node:
             self._done()

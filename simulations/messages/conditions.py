@@ -18,7 +18,7 @@ SAMPLE_NS: Final = 200 * MILLISECOND_NS
 
 @dataclass
 class Conditions:
-    """What the workloads of one run share."""
+    """The plan, mesh and recorders that the workloads of one run share."""
 
     run: RunPlan
     plan: MessagePlan

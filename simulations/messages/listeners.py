@@ -1,4 +1,4 @@
-"""Actors that listen: each durable message whose turn took effect reaches every listener, in order if it asks for that.
+"""Subscribing actors: each durable message whose turn took effect reaches every subscriber, in order if requested.
 
 | actor | state | does |
 |---|---|---|
@@ -61,11 +61,11 @@ class Taken:
     """A successful run of a subscriber's handler.
 
     Attributes:
-        actor: whose.
-        number: the message.
-        node: where.
-        run: of that node, counted.
-        at_ns: when.
+        actor: the subscriber's name.
+        number: the number in the message.
+        node: the node whose host ran the handler.
+        run: how many earlier processes that node has had.
+        at_ns: the virtual time of the run.
     """
 
     actor: str
@@ -79,7 +79,7 @@ class MessageWork(Workload):
     """The workload of durable messages: clients that publish through an actor, and the subscribing actors.
 
     Attributes:
-        taken: what handlers did, in order.
+        taken: the successful handler runs, in order.
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class MessageWork(Workload):
         ]
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds the actors to what a host offers."""
+        """Declares the actors on a host."""
         del rng, clock
         work = self
 
@@ -186,7 +186,7 @@ class MessageWork(Workload):
             client.stop()
 
     def lost(self, node: SimulatedNode) -> None:
-        """A node's process is gone."""
+        """Ends the calls at a node whose process has ended, and forgets which messages it held."""
         self._runs[node.name] += 1
         self._there.pop(node.name, None)
         self._endpoint.lost(node)
@@ -219,7 +219,7 @@ class MessageWork(Workload):
         return set().union(*(_numbers(node, DESK.name) for node in self._mesh.nodes.values() if node.is_ready))
 
     def _lost(self) -> list[str]:
-        """Messages that a listener never got, or has forgotten."""
+        """Returns the messages that a subscriber never received, or that are missing from its state."""
         published, now_ns = self._published(), self._scheduler.now_ns
         took = {(each.actor, each.number): each for each in self.taken}
         lost = [

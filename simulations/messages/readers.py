@@ -21,7 +21,7 @@ class Reader(EdgeContext):
 
     Args:
         first: the first message of its streams.
-        got: called with the reader and the number of each message. Returns whether to acknowledge the message.
+        got: called with the reader and the number in each message. Returns whether to acknowledge the message.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class Reader(EdgeContext):
         self.opened_ns = self._conditions.scheduler.now_ns
 
     async def write(self, message: Any) -> None:
-        """Takes a batch of messages."""
+        """Receives a batch of messages, and acknowledges those that `got` accepts."""
         for each in (message, *message.more):
             if self._got(self, payloads.decode(each.value.type_url, each.value.value)):
                 self._requests.put_nowait(actors_pb2.ConsumeBatch(taken=[actors_pb2.Taken(id=each.id)]))

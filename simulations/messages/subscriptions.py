@@ -69,7 +69,7 @@ class SubscriptionWork(Workload):
         self._scheduler = conditions.scheduler
         self._published: list[Published] = []
         self._late: list[str] = []
-        # Subscriptions that were acknowledged while all nodes but one were running; and when the latest crash was.
+        # The subscriptions that were acknowledged while a connected majority existed, and when it was last missing.
         self._confirmed: list[str] = []
         self._minority_ns = -1
         self._next_late_ns = 0

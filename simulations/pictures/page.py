@@ -14,11 +14,11 @@ ARROWS_MAX: Final = 100_000
 
 
 def page_of(picture: Picture, window: Window) -> str:
-    """Draws a run.
+    """Returns an HTML page that draws a run.
 
     Args:
-        picture: of the whole run.
-        window: what is shown first.
+        picture: the drawable content of the whole run.
+        window: the time window that the page shows first.
     """
     arrows, left_out = arrows_in(picture, Window(0, picture.end_ns), ARROWS_MAX)
     header = picture.header

@@ -19,10 +19,10 @@ class Band:
     """A period in which a node was down, partitioned or slow, drawn on the node's lane (its row).
 
     Attributes:
-        node: on whose lane.
+        node: the node on whose lane the band is drawn.
         kind: `down`, `cut`, or `slow` for one that is held up or has a full disk.
-        begin_ns, end_ns: from when to when.
-        text: what it is.
+        begin_ns, end_ns: the start and end of the period.
+        text: the band's label.
     """
 
     node: str
@@ -39,10 +39,10 @@ class Arrow:
     Attributes:
         layer: `gossip` or `link`.
         what: type of the datagram, or channel of the link.
-        source, target: from whose lane to whose.
-        sent_ns: when; equal to `came_ns` if nobody saw it sent, as with what a hostile peer makes up.
-        came_ns: when it was taken in; None if it was lost.
-        size: bytes.
+        source, target: the sending and the receiving node.
+        sent_ns: when it was sent; equal to `came_ns` if the trace has no send, as for a forged message.
+        came_ns: when it was received; None if it was lost.
+        size: its size in bytes.
     """
 
     layer: str
@@ -59,14 +59,14 @@ class Operation:
     """A call of a client.
 
     Attributes:
-        number: as in the failures.
-        node: who was called.
-        text: key and what was asked.
+        number: the call's number, as failure messages cite it.
+        node: the node that was called.
+        text: the key and the requested operations.
         begin_ns, end_ns: from the call to its reply; the end of the run if none came.
         outcome: `ok`, `failed`, `unknown`, or `open` if there was no reply.
         detail: reason and value of the reply.
         ran_on, ran_ns: where and when it was applied.
-        mark: `broken` if a failure names it, `near` if one names its entry.
+        mark: `broken` if a failure message names the call, `near` if a failure message names its entry.
     """
 
     number: int
@@ -86,10 +86,10 @@ class Moment:
     """Something that happened at one instant.
 
     Attributes:
-        at_ns: when.
+        at_ns: the virtual time.
         kind: `fault`, `member`, `start`, `heal` or `failed`.
-        node: on whose lane; empty for the whole mesh.
-        text: what.
+        node: the node on whose lane it is drawn; empty for the whole mesh.
+        text: the label.
     """
 
     at_ns: int

@@ -20,9 +20,9 @@ SUFFIXES: Final = {".svg": svg_of, ".html": page_of}
 @click.option("--around", metavar="CALL|TIME", help="Number of a call, or virtual seconds such as 12.5s.")
 @click.option("--seconds", type=click.FloatRange(min=0, min_open=True), help="Width; 4, or all if nothing is broken.")
 def show(trace: Path, out: Path | None, around: str | None, seconds: float | None) -> None:
-    """Draws a trace: nodes, messages, faults, calls, and the call that broke a promise.
+    """Draws a trace: nodes, messages, faults, calls, and the call that violated a guarantee.
 
-    An SVG shows one window; a page of HTML has the whole run, begins at that window, zooms and filters.
+    An SVG shows one time window. An HTML page has the whole run, opens at that window, and can zoom and filter.
     """
     out = out or trace.with_suffix(".html")
     if out.suffix not in SUFFIXES:

@@ -1,12 +1,12 @@
 """File format of traces: JSON lines, for people, for `show` and for `jq`.
 
-The first line is about the run (`Header`), every other is one note with its fields by name:
+The first line describes the run (`Header`). Every other line is one trace event (a *note*) with named fields:
 
     {"t": 1500000, "kind": "call", "node": "n1", "number": 7, "route": "state", "key": "ORSet-0", "operations": "..."}
 
-`t` is virtual nanoseconds. Bytes become their size, a digest, and a word for what they are. The file is bounded: of
-each of three groups of notes (landmarks, calls, messages) the newest are kept; once a call appears that a failure
-names, half of the room is for what follows. How many were left out stands in the header.
+`t` is in virtual nanoseconds. Bytes are replaced by their size, a digest and their message type. The file's size is
+bounded: only the newest notes of each of three groups (landmarks, calls, messages) are kept. Once a call appears that a
+failure names, half of the capacity is reserved for later notes. The header says how many notes were left out.
 """
 
 import hashlib
@@ -67,14 +67,14 @@ class Header:
     """The first line of a trace file: the run's parameters and result.
 
     Attributes:
-        seed: which run.
+        seed: the run's seed.
         replay: the command that runs it again.
-        plan: its parameters, for people.
-        failures: broken promises, the first ones.
-        calls: numbers of the calls that these name.
-        trace_hash: of the whole run.
-        left_out: notes that are not in the file, by group.
-        version: of this form.
+        plan: the run's parameters, as readable text.
+        failures: the first violations.
+        calls: the numbers of the calls that those violations name.
+        trace_hash: the hash of the whole run's trace.
+        left_out: the number of notes that are not in the file, by group.
+        version: the version of the file format.
     """
 
     seed: int
@@ -91,7 +91,8 @@ class TraceRecorder:
     """An observer that keeps a limited number of a run's trace events (notes).
 
     Args:
-        failures: what the run is known to fail with; decides what is kept of a run that is too long.
+        failures: the run's known violations. If the run is too long, the notes around the calls that they name are
+            kept.
     """
 
     def __init__(self, failures: Sequence[str] = ()) -> None:
@@ -198,7 +199,7 @@ def read(path: Path) -> tuple[Header, list[dict[str, Any]]]:
     """Reads a trace.
 
     Raises:
-        TraceFileError: the file is not one of this version.
+        TraceFileError: the file is not a trace of this version.
     """
     with path.open(encoding="utf-8") as file:
         try:

@@ -30,13 +30,13 @@ def window_of(picture: Picture, around: str | None, seconds: float | None) -> Wi
     """Returns the time window that the command's options select.
 
     Args:
-        picture: of the whole run.
-        around: `7` for call 7, `12.5s` for an instant; None for the first call that broke a promise, or for the whole
-            run if none did.
-        seconds: width; None for 4 around something, and for the whole run otherwise.
+        picture: the drawable content of the whole run.
+        around: `7` for call 7, or `12.5s` for an instant. None selects the first call that violated a guarantee, or the
+            whole run if there is no such call.
+        seconds: the window's width. None means 4 s around a call or instant, and otherwise the whole run.
 
     Raises:
-        ValueError: there is no such call, or it is neither.
+        ValueError: there is no such call, or `around` is neither a call number nor a time.
     """
     if around is None:
         broken = picture.broken()

@@ -25,7 +25,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_without_asking_a_majority(patch: Patch) -> None:
-    """A new or resumed owner does a quorum read before its first turn, because its copy may be stale."""
+    """Violates: a new or resumed owner does a quorum read before its first turn, because its copy may be stale."""
 
     def load(self: StateAccess, activation: Activation, *, now_ns: int) -> bool:
         activation.claim.confirm(now_ns + 3_600 * SECOND_NS)
@@ -35,7 +35,7 @@ def begin_without_asking_a_majority(patch: Patch) -> None:
 
 
 def run_wherever_it_is_called(patch: Patch) -> None:
-    """An actor with an opaque state runs at its owner, and nowhere else."""
+    """Violates: an actor with an opaque state runs at its owner, and nowhere else."""
 
     def where(self: Placement, address: Any, *, has_local_host: bool, **rest: Any) -> Any:
         return LOCAL if has_local_host else original(self, address, has_local_host=has_local_host, **rest)
@@ -46,7 +46,7 @@ def run_wherever_it_is_called(patch: Patch) -> None:
 
 
 def acknowledge_a_majority_with_one_disk(patch: Patch) -> None:
-    """A write at a majority is acknowledged when a majority has it."""
+    """Violates: a write at a majority is acknowledged when a majority has it."""
 
     def hold(self: Replies, turn: Turn, key: Any, level: Any, type_url: str, payload: bytes, *, now_ns: int) -> None:
         del key, level, now_ns
@@ -56,7 +56,7 @@ def acknowledge_a_majority_with_one_disk(patch: Patch) -> None:
 
 
 def hand_over_without_draining(patch: Patch) -> None:
-    """An activation that moves first finishes its turns in flight, because their handlers have already run."""
+    """Violates: an activation finishes its turns in flight before it moves, because their handlers have run."""
 
     def move(self: Lifecycle, activation: Activation, now_ns: int) -> None:
         turns = [*activation.in_flight, *activation.mailbox]
@@ -70,12 +70,12 @@ def hand_over_without_draining(patch: Patch) -> None:
 
 
 def leave_later_calls_to_their_owner(patch: Patch) -> None:
-    """Another node takes over the queue of an owner that has died."""
+    """Violates: another node takes over the queue of an owner that has died."""
     patch.setattr(Ownership, "_may_replace", lambda self, owner: False)
 
 
 def keep_one_loser(patch: Patch) -> None:
-    """Every losing sibling (a concurrent value that lost) is saved under its own key."""
+    """Violates: every losing sibling (a concurrent value that lost) is saved under its own key."""
 
     def save_sibling(stamp: str, sibling: OpaqueState) -> Operation:
         del stamp
@@ -85,7 +85,7 @@ def keep_one_loser(patch: Patch) -> None:
 
 
 def send_again_what_was_sent(patch: Patch) -> None:
-    """A call that a peer may have run is not run again."""
+    """Violates: a call that a peer may have run is not run again."""
 
     def down(self: PeerCalls, name: str) -> Any:
         peer = self._peers.get(name)
@@ -102,7 +102,7 @@ def send_again_what_was_sent(patch: Patch) -> None:
 
 
 def let_timers_die_with_their_node(patch: Patch) -> None:
-    """The new owner of an actor starts the actor's timers."""
+    """Violates: the new owner of an actor starts the actor's timers."""
     patch.setattr(TimerRegistry, "owners_changed", lambda self: None)
 
 
@@ -135,13 +135,13 @@ def owners_change(plan: RunPlan) -> RunPlan:
 
 
 def an_owner_is_lost(plan: RunPlan) -> RunPlan:
-    """One node goes down permanently. There are enough timers that it almost certainly owns one."""
+    """Biases a run to one node that goes down permanently, with enough timers that it almost certainly owns one."""
     faults = replace(plan.faults, crashes=0, joins=0)
     return busy(replace(plan, faults=faults, stays_down=True), later=0.0, ledgers=8)
 
 
 def mesh_is_cut(plan: RunPlan) -> RunPlan:
-    """Frequent partitions, with actors that are served on both sides."""
+    """Biases a run to frequent partitions, with actors that are served on both sides."""
     faults = replace(plan.faults, partitions=8, partition_ns_max=3 * SECOND_NS, crashes=0, joins=0)
     return busy(replace(plan, faults=faults), later=0.0)
 

@@ -29,7 +29,7 @@ from simulations.planted.replication import Planted
 
 
 def forget_promises_in_a_crash(patch: Patch) -> None:
-    """Rule `persist`: a promise is on disk before it is answered."""
+    """Violates rule `persist`: a promise is on disk before it is answered."""
 
     def promise(self: Promises, key: Any, ballot: Any, **_: Any) -> Any:
         return original(self, key, ballot, is_stored=False)
@@ -39,22 +39,22 @@ def forget_promises_in_a_crash(patch: Patch) -> None:
 
 
 def show_the_latest_by_the_clock(patch: Patch) -> None:
-    """Rule `stamp`: a read returns the write that is latest by ballot, not by wall clock."""
+    """Violates rule `stamp`: a read returns the write that is latest by ballot, not by wall clock."""
     patch.setattr(registers, "_stamp", lambda value: b"")
 
 
 def lose_what_was_written_before_the_agreement(patch: Patch) -> None:
-    """An ordinary write to a register that had become linearizable is reproposed under a ballot."""
+    """Violates: an ordinary write to a register that had become linearizable is reproposed under a ballot."""
     patch.setattr(RegisterUpdates, "_repropose", lambda self, activation, wall_ms: None)
 
 
 def watch_the_latest_by_the_clock(patch: Patch) -> None:
-    """A watch shows the same value as a read, not the latest write by wall clock."""
+    """Violates: a watch shows the same value as a read, not the latest write by wall clock."""
     patch.setattr(Entry, "value", lambda self: plain(self.data_type.value(self.store)))
 
 
 def share_a_ballot(patch: Patch) -> None:
-    """Rule `unique`: two activations never have the same ballot."""
+    """Violates rule `unique`: two activations never have the same ballot."""
 
     def following(self: Promises, _: bytes, above: Any) -> Any:
         return original(self, bytes(16), above)
@@ -64,7 +64,7 @@ def share_a_ballot(patch: Patch) -> None:
 
 
 def tell_what_was_only_found(patch: Patch) -> None:
-    """Rule `rewrite`: a value that an activation adopted is returned only once confirmed under its own ballot."""
+    """Violates rule `rewrite`: an activation returns an adopted value only once confirmed under its own ballot."""
 
     def hold(
         self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
@@ -79,7 +79,7 @@ def tell_what_was_only_found(patch: Patch) -> None:
 
 
 def read_what_a_majority_has(patch: Patch) -> None:
-    """Rule `reads`: a read returns what a majority confirms under a ballot, not merely what it holds."""
+    """Violates rule `reads`: a read returns what a majority confirms under a ballot, not merely what it holds."""
 
     def hold(
         self: RegisterUpdates, activation: Activation, turn: Turn, kind: str, payload: bytes, *, now_ns: int
@@ -96,7 +96,7 @@ def read_what_a_majority_has(patch: Patch) -> None:
 
 
 def keep_operation_ids_beside_the_value(patch: Patch) -> None:
-    """Rule `ids`: operation ids are stored inside the register's value, so they are discarded if that value loses."""
+    """Violates rule `ids`: operation ids are stored in the register's value, and are discarded if it loses."""
     done: set[str] = set()
 
     def with_operation(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:
@@ -109,7 +109,7 @@ def keep_operation_ids_beside_the_value(patch: Patch) -> None:
 
 
 def deny_what_was_refused(patch: Patch) -> None:
-    """Rule `fate`: an in-doubt write is resolved against a value that a majority has confirmed."""
+    """Violates rule `fate`: an in-doubt write is resolved against a value that a majority has confirmed."""
 
     def take(self: InDoubtWrites, *, now_ns: int) -> None:
         del now_ns
@@ -121,7 +121,7 @@ def deny_what_was_refused(patch: Patch) -> None:
 
 
 def write_on_after_a_later_ballot(patch: Patch) -> None:
-    """Rule `stop`: an activation that has seen a write of a higher ballot writes only under a new one."""
+    """Violates rule `stop`: an activation that has seen a write of a higher ballot writes only under a new one."""
 
     def account(self: Activation, touched: Any, version: int) -> None:
         has_news = self.claim.needs_reload
@@ -133,7 +133,7 @@ def write_on_after_a_later_ballot(patch: Patch) -> None:
 
 
 def leave_nothing_of_what_was_removed(patch: Patch) -> None:
-    """Rule `removal`: a removal is a write too, because otherwise a late older write would reappear."""
+    """Violates rule `removal`: a removal is a write too, because otherwise a late older write would reappear."""
 
     def write_state(replica: Replica, activation: Activation, *arguments: Any, **rest: Any) -> EventRun | None:
         if rest.get("until_ms") != GONE_MS:
@@ -149,7 +149,7 @@ def leave_nothing_of_what_was_removed(patch: Patch) -> None:
 
 
 def answer_under_any_voter_list(patch: Patch) -> None:
-    """Rule `label`: a voter answers only requests that were made under its own voter list."""
+    """Violates rule `label`: a voter answers only requests that were made under its own voter list."""
     patch.setattr(Voter, "_is_of_another_list", lambda self, peer, question: False)
 
 

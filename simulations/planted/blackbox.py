@@ -29,7 +29,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def take_nodes_off_without_a_majority(patch: Patch) -> None:
-    """Removing a voter needs a majority, because otherwise both sides of a partition could form a quorum."""
+    """Violates: removing a voter needs a majority, because otherwise both sides of a partition could form a quorum."""
 
     async def remove(self: Removals, node: str) -> list[str]:
         return self.voters.remove(node)
@@ -38,7 +38,7 @@ def take_nodes_off_without_a_majority(patch: Patch) -> None:
 
 
 def keep_one_token_for_all_disks(patch: Patch) -> None:
-    """A session keeps a token for each disk that answered it: the token of one disk says nothing of the others."""
+    """Violates: a session keeps a token for each disk that answered it, because a token covers only one disk."""
 
     def saw(self: Session, system: str, token: str, **_: Any) -> None:
         shard = token.partition("-")[0]
@@ -49,7 +49,7 @@ def keep_one_token_for_all_disks(patch: Patch) -> None:
 
 
 def forget_what_is_unknown(patch: Patch) -> None:
-    """A session keeps the token of an error with an unknown outcome, and its reads wait for that token."""
+    """Violates: a session keeps the token of an error with an unknown outcome, and its reads wait for that token."""
 
     async def in_session(
         unary: Unary,
@@ -69,12 +69,15 @@ def forget_what_is_unknown(patch: Patch) -> None:
 
 
 def remove_at_the_end_of_the_old_life(patch: Patch) -> None:
-    """An expired entry is removed only after all voters confirm it, because a partitioned voter may extend it."""
+    """Violates: an expired entry is removed only after all voters confirm it, because any voter may extend it."""
     patch.setattr(Polls, "allow", lambda *_, **__: True)
 
 
 def let_a_new_voter_answer_for_another(patch: Patch) -> None:
-    """An expiry poll is repeated if the voter list grew, because a new voter may have answered for a missing voter."""
+    """Violates: an expiry poll is repeated if the voter list grew.
+
+    Otherwise a new voter's response could count in place of a missing voter's.
+    """
 
     def on_result(self: Polls, poll: Poll, error: str | None) -> None:
         original(self, poll._replace(voters=self._quorum.voters.of(poll.system)), error)
@@ -84,46 +87,49 @@ def let_a_new_voter_answer_for_another(patch: Patch) -> None:
 
 
 def confirm_what_was_overtaken(patch: Patch) -> None:
-    """A voter that has promised a later activation confirms no write of an earlier activation."""
+    """Violates: a voter that has promised a later activation confirms no write of an earlier activation."""
     patch.setattr(Promises, "promise", lambda self, key, ballot, **_: ballot)
     patch.setattr(Promises, "of", lambda self, key: NO_BALLOT)
 
 
 def let_two_take_one_seat(patch: Patch) -> None:
-    """Once a higher ballot is promised for a register, no voter confirms a write under a lower ballot."""
+    """Violates: once a higher ballot is promised for a register, no voter confirms a write under a lower ballot."""
     confirm_what_was_overtaken(patch)
 
 
 def forget_what_was_done_under_an_id(patch: Patch) -> None:
-    """A linearizable register keeps the ids of its operations, so that retries are deduplicated."""
+    """Violates: a linearizable register keeps the ids of its operations, so that retries are deduplicated."""
     patch.setattr(Lineage, "has_done", lambda self, operation_id, *, wall_ms: False)
 
 
 def count_versions_from_what_is_left(patch: Patch) -> None:
-    """A version includes its ballot's counter, because nothing else remains of a released lock."""
+    """Violates: a version includes its ballot's counter, because nothing else remains of a released lock."""
     patch.setattr(register_updates, "version_of", lambda ballot, number: number + 1)
 
 
 def promise_an_equal_counter(patch: Patch) -> None:
-    """A voter promises only a higher counter, because otherwise two competing nodes could issue the same token."""
+    """Violates: a voter promises only a higher counter, or two competing nodes could issue the same token."""
     patch.setattr(Ballot, "preempts", lambda self, other: self > other)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 
 def forget_promises_of_old_locks(patch: Patch) -> None:
-    """A promise outlives its entry, because otherwise a node with a slow clock could issue a lower token."""
+    """Violates: a promise outlives its entry, because otherwise a node with a slow clock could issue a lower token."""
     patch.setattr(Promises, "of", lambda self, key: NO_BALLOT)
     patch.setattr(Promises, "promise", lambda self, key, ballot, **_: ballot)
 
 
 def write_on_without_a_number(patch: Patch) -> None:
-    """A node that exhausts a ballot's version numbers (here two) takes a new ballot, so that versions stay unique."""
+    """Violates: a node that exhausts a ballot's version numbers takes a new ballot, to keep versions unique.
+
+    The patch leaves each ballot only two version numbers.
+    """
     patch.setattr(register_updates, "version_of", lambda ballot, number: ballot.counter * 2 + number)
     patch.setattr(promises, "_STEPS", 1)  # so that ballots are close to each other
 
 
 def renew_at_the_same_address(patch: Patch) -> None:
-    """An unanswered renewal goes to the next address, because a machine that is off sends no error."""
+    """Violates: an unanswered renewal goes to the next address, because a machine that is off sends no error."""
 
     async def renew(self: Lock) -> None:
         self._others = lambda: itertools.repeat(self._state)
@@ -134,7 +140,7 @@ def renew_at_the_same_address(patch: Patch) -> None:
 
 
 def wait_for_a_renewal_as_long_as_the_lock_lives(patch: Patch) -> None:
-    """A renewal waits a third of the lock's time for its answer, so that another third is left for the next address."""
+    """Violates: a renewal times out after a third of the lock's TTL, leaving a third for the next address."""
 
     async def write(self: Lock, expected: str | None, value: str | None, *, operation_id: str = "") -> Swapped[str]:
         key, ttl = KEY_PREFIX + self._name, None if value is None else self._ttl
@@ -146,7 +152,7 @@ def wait_for_a_renewal_as_long_as_the_lock_lives(patch: Patch) -> None:
 
 
 def refuse_blocks_that_come_twice(patch: Patch) -> None:
-    """Text updates with duplicated blocks are accepted, because pycrdt 0.12 and 0.13 stored such updates."""
+    """Violates: text updates with duplicated blocks are accepted, because pycrdt 0.12 and 0.13 stored such updates."""
 
     def parse(data: bytes) -> text_updates.Update:
         update = text_updates.parse(data)
@@ -161,7 +167,7 @@ def refuse_blocks_that_come_twice(patch: Patch) -> None:
 
 
 def sessions_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Sessions that move between nodes while partitions begin and heal."""
+    """Biases a run to sessions that move between nodes while partitions begin and heal."""
     return with_blackbox(plan, BlackBoxPlan(promises=("session_sees_itself",)), random.Random(plan.seed))
 
 
@@ -171,7 +177,7 @@ def touches_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def actors_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Opaque actors whose nodes are partitioned, with calls in flight, until other nodes have taken over."""
+    """Biases a run to opaque actors whose nodes are partitioned during calls, until other nodes take over."""
     blackbox = BlackBoxPlan(
         promises=("acknowledged_once", "one_order"), think_ns_mean=100 * MILLISECOND_NS, targets=1, later=0.0
     )
@@ -186,14 +192,14 @@ def seats_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def locks_now_and_then(plan: RunPlan) -> RunPlan:
-    """Locks that are free for seconds between two holders."""
+    """Biases a run to locks that are free for seconds between two holders."""
     blackbox = BlackBoxPlan(promises=("tokens_rise",), clients=1, think_ns_mean=10 * SECOND_NS, targets=1)
     plan = with_blackbox(plan, blackbox, random.Random(plan.seed))
     return replace(plan, faults=FaultPlan(), faulty_ns=90 * SECOND_NS)
 
 
 def locks_while_clocks_are_wrong(plan: RunPlan) -> RunPlan:
-    """Locks that change hands while clocks jump by up to an hour."""
+    """Biases a run to locks that change holder while clocks jump by up to an hour."""
     blackbox = BlackBoxPlan(promises=("tokens_rise",), clients=2, think_ns_mean=SECOND_NS, targets=1)
     plan = with_blackbox(plan, blackbox, random.Random(plan.seed))
     return replace(plan, faults=FaultPlan(clock_jumps=6), faulty_ns=60 * SECOND_NS)

@@ -13,12 +13,12 @@ from simulations.planted.replication import Planted
 
 
 def join_as_a_mesh_of_several(patch: Patch) -> None:
-    """Rule `apart`: a single-node mesh yields (dissolves itself) before it links with other nodes."""
+    """Violates rule `apart`: a single-node mesh yields (dissolves itself) before it links with other nodes."""
     patch.setattr(BootstrapStatus, "yields_to", lambda self, other: False)
 
 
 def have_several_give_way_to_one(patch: Patch) -> None:
-    """Rule `single`: only a node that is alone on its voter list gives up its mesh to join another."""
+    """Violates rule `single`: only a node that is alone on its voter list gives up its mesh to join another."""
 
     def yields_to(self: BootstrapStatus, other: BootstrapStatus) -> bool:
         return original(other, self)
@@ -28,12 +28,12 @@ def have_several_give_way_to_one(patch: Patch) -> None:
 
 
 def keep_the_ballots_of_a_node_alone(patch: Patch) -> None:
-    """Rule `lower`: before a single node joins a mesh, it rewrites its linearizable registers without ballots."""
+    """Violates rule `lower`: a single node strips the ballots from its registers before it joins a mesh."""
     patch.setattr(Bootstrap, "_strip_ballot", lambda self, key, entry: False)
 
 
 def count_at_once_after_giving_way(patch: Patch) -> None:
-    """A node that gave up its own mesh counts toward quorum only after catching up with its new mesh."""
+    """Violates: a node that gave up its own mesh counts toward quorum only after catching up with its new mesh."""
     given_way: set[Recovery] = set()
 
     def reset(self: Recovery) -> None:
@@ -51,18 +51,21 @@ def count_at_once_after_giving_way(patch: Patch) -> None:
 
 
 def go_on_with_what_was_under_way(patch: Patch) -> None:
-    """Rule `over`: a node that gives up its own mesh ends its operations in flight, for both voters and callers."""
+    """Violates rule `over`: a node that gives up its own mesh ends its operations in flight.
+
+    This applies to both its requests to voters and its callers' requests.
+    """
     patch.setattr(QuorumWrites, "end_claims", lambda self: None)
     patch.setattr(Runtime, "prepare_to_join", lambda self: None)
 
 
 def found_a_mesh_at_once(patch: Patch) -> None:
-    """Rule `look`: a new node searches for peers before it bootstraps a mesh."""
+    """Violates rule `look`: a new node searches for peers before it bootstraps a mesh."""
     patch.setattr(Bootstrapper, "_is_first", lambda self: True)
 
 
 def found_a_mesh_though_invited(patch: Patch) -> None:
-    """Rule `invited`: an invited node waits for the node that invited it."""
+    """Violates rule `invited`: an invited node waits for the node that invited it."""
 
     def is_first(self: Bootstrapper) -> bool:
         self._invitation.by = ""

@@ -32,7 +32,7 @@ from simulations.world.machines import Machine
 
 
 def keep_the_lesser_sum(patch: Patch) -> None:
-    """Of two running sums of one replica in a counter, the greater wins, because it includes the smaller."""
+    """Violates: of two running sums of one replica in a counter, the greater wins, because it includes the smaller."""
 
     def absorb(self: PNCounter, store: Any, context: CausalContext, delta: Any) -> Any:
         before = {dot >> DOT_BITS: pair for dot, pair in store.items()}
@@ -47,7 +47,7 @@ def keep_the_lesser_sum(patch: Patch) -> None:
 
 
 def remove_without_a_context(patch: Patch) -> None:
-    """A removal names the dots that it removes."""
+    """Violates: a removal names the dots that it removes."""
 
     def write(self: ORSet, store: Any, name: str, element: bytes, mutation: Any) -> Any:
         delta = original(self, store, name, element, mutation)
@@ -60,7 +60,7 @@ def remove_without_a_context(patch: Patch) -> None:
 
 
 def guess_the_model_of_a_push(patch: Patch) -> None:
-    """A compressed push is dropped if the earlier push that it was compressed against did not arrive."""
+    """Violates: a compressed push is dropped if the earlier push that it was compressed against did not arrive."""
 
     def restored(self: Incoming, payload: bytes) -> Any:
         if payload[-4:] not in self._references and self._references:
@@ -72,12 +72,15 @@ def guess_the_model_of_a_push(patch: Patch) -> None:
 
 
 def keep_what_was_removed_before_a_handover(patch: Patch) -> None:
-    """An update that arrives between the comparison and the end of a shard transfer may be removed at the sender."""
+    """Violates: a shard transfer also removes late updates that its sender has already removed.
+
+    An update is late if it arrives between the comparison and the end of the transfer.
+    """
     patch.setattr(Shard, "_remove_late", lambda self, late, present: [])
 
 
 def leave_the_last_word_to_an_earlier_run(patch: Patch) -> None:
-    """Peers learn which actors a node hosts now, whatever time its clock showed before its restart."""
+    """Violates: peers learn which actors a node hosts now, whatever time its clock showed before its restart."""
     patch.setattr(Announcer, "_contradict", lambda self: None)
 
 
@@ -85,7 +88,7 @@ def leave_the_last_word_to_an_earlier_run(patch: Patch) -> None:
 
 
 def accept_life_at_the_same_incarnation(patch: Patch) -> None:
-    """A suspicion wins at the same incarnation. Only the member can refute it, with a higher incarnation."""
+    """Violates: a suspicion wins at the same incarnation. Only the member can refute it, with a higher incarnation."""
 
     def on_alive(self: Rules, claim: Alive, source: Any) -> None:
         known = self._members.get(claim.node)
@@ -101,7 +104,7 @@ def accept_life_at_the_same_incarnation(patch: Patch) -> None:
 
 
 def let_refuted_suspicions_end(patch: Patch) -> None:
-    """A stale timer does nothing."""
+    """Violates: a stale timer does nothing."""
 
     def cancel(self: Timers[Any], key: Any) -> None:
         if not isinstance(key, tuple) or key[0] is not TimerKind.SUSPICION:
@@ -118,7 +121,7 @@ def let_refuted_suspicions_end(patch: Patch) -> None:
 
 
 def take_late_acks(patch: Patch) -> None:
-    """An ack answers the probe that has its number, and no later one."""
+    """Violates: an ack answers the probe that has its number, and no later one."""
 
     def on_ack(self: Prober, ack: Ack) -> None:
         if self._round is not None and ack.sequence not in self._relays:
@@ -133,7 +136,7 @@ def take_late_acks(patch: Patch) -> None:
 
 
 def drop_calls_at_a_full_mailbox(patch: Patch) -> None:
-    """The caller of a refused call gets an error."""
+    """Violates: the caller of a refused call gets an error."""
 
     def fail(self: Replies, turn: Any, code: ErrorCode, outcome: Any, message: str) -> None:
         if code is ErrorCode.MAILBOX_FULL:
@@ -149,7 +152,7 @@ def drop_calls_at_a_full_mailbox(patch: Patch) -> None:
 
 
 def place_by_the_hash_of_the_process(patch: Patch) -> None:
-    """Where an actor runs follows from names and the cluster's key, on every node and in every process."""
+    """Violates: where an actor runs follows from names and the cluster's key, on every node and in every process."""
 
     def owner(address: Any, nodes: Iterable[str], key: bytes, salt: str = "") -> str | None:
         return max(nodes, key=lambda node: (hash((*address, salt, key, node)), node), default=None)
@@ -158,7 +161,7 @@ def place_by_the_hash_of_the_process(patch: Patch) -> None:
 
 
 def let_the_order_of_a_set_reach_bytes(patch: Patch) -> None:
-    """The order of a set of strings differs between processes; what is hashed or sent is sorted."""
+    """Violates: the order of a set of strings differs between processes; what is hashed or sent is sorted."""
 
     def in_some_order(self: EntryTable, *selection: Any, **more: Any) -> Any:
         return iter(set(original(self, *selection, **more)))
@@ -168,7 +171,7 @@ def let_the_order_of_a_set_reach_bytes(patch: Patch) -> None:
 
 
 def leave_the_log_out_of_backups(patch: Patch) -> None:
-    """A backup also contains the writes since the last checkpoint."""
+    """Violates: a backup also contains the writes since the last checkpoint."""
 
     def back_up(self: Machine) -> None:
         original(self)

@@ -18,7 +18,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def begin_flows_before_the_commit(patch: Patch) -> None:
-    """A turn's effects start only after the turn is durable."""
+    """Violates: a turn's effects start only after the turn is durable."""
 
     def hold(self: Replies, turn: Turn, type_url: str, payload: bytes) -> None:
         if turn.workflow is None:
@@ -31,7 +31,7 @@ def begin_flows_before_the_commit(patch: Patch) -> None:
 
 
 def broadcast_before_the_effects(patch: Patch) -> None:
-    """Side effects come first, then the broadcast, then a pipe or a forward."""
+    """Violates: side effects come first, then the broadcast, then a pipe or a forward."""
 
     def run(self: WorkflowRunner, turn: Turn, now_ns: int) -> None:
         assert turn.workflow is not None
@@ -45,7 +45,7 @@ def broadcast_before_the_effects(patch: Patch) -> None:
 
 
 def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
-    """If a later step of a pipe or forward fails, the call is not reported as not applied: its first turn ran."""
+    """Violates: a call whose first turn ran is not reported as not applied if its pipe or forward fails."""
 
     def settle(self: WorkflowRunner) -> None:
         out = self._caller.out
@@ -60,7 +60,7 @@ def deny_what_ran_before_a_failed_route(patch: Patch) -> None:
 
 
 def forget_how_far_a_route_has_come(patch: Patch) -> None:
-    """A cycle of forwarded calls ends at the hop limit."""
+    """Violates: a cycle of forwarded calls ends at the hop limit."""
 
     def route(self: WorkflowRunner, turn: Turn, route: Route, metadata: Mapping[str, str], now_ns: int) -> None:
         extra = turn.call[6]
@@ -72,7 +72,7 @@ def forget_how_far_a_route_has_come(patch: Patch) -> None:
 
 
 def forget_all_listeners_when_one_goes(patch: Patch) -> None:
-    """A subscription continues when another subscriber leaves."""
+    """Violates: a subscription continues when another subscriber leaves."""
 
     def remove(self: Subscribers, subscriber: CallerId) -> bool:
         topic = self._topic_of.get(subscriber)
@@ -85,7 +85,7 @@ def forget_all_listeners_when_one_goes(patch: Patch) -> None:
 
 
 def publish_to_clients_of_this_node_only(patch: Patch) -> None:
-    """A topic's subscribers receive the broadcasts of every node."""
+    """Violates: a topic's subscribers receive the broadcasts of every node."""
 
     def nodes(self: Subscribers, topic: Topic) -> tuple[str, ...]:
         del self, topic
@@ -95,7 +95,7 @@ def publish_to_clients_of_this_node_only(patch: Patch) -> None:
 
 
 def let_instances_be_deaf(patch: Patch) -> None:
-    """An instance of a template listens from its first activation on."""
+    """Violates: an instance of a template listens from its first activation on."""
 
     def activated(self: Channels, definition: ActorDefinition, now_ns: int) -> None:
         del self, definition, now_ns
@@ -111,7 +111,7 @@ def errands_all_the_time(plan: RunPlan) -> RunPlan:
 
 
 def errands_and_crashes(plan: RunPlan) -> RunPlan:
-    """Busy clients and slow disks, with nodes that crash just after a write."""
+    """Biases a run to busy workflow clients, slow disks and frequent crashes."""
     plan = errands_all_the_time(plan)
     faults = replace(plan.faults, crashes=20, down_ns_max=SECOND_NS, disk_losses=0.0)
     disk = replace(plan.disk, slow=0.2, slow_ns_max=2 * SECOND_NS)
@@ -119,7 +119,7 @@ def errands_and_crashes(plan: RunPlan) -> RunPlan:
 
 
 def errands_to_full_mailboxes(plan: RunPlan) -> RunPlan:
-    """Busy clients, with actors that take one call at a time."""
+    """Biases a run to busy workflow clients, with actors that accept one call at a time."""
     return replace(errands_all_the_time(plan), mailbox_max=1, window_max=1)
 
 

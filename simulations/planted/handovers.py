@@ -11,7 +11,7 @@ from simulations.planted.replication import Planted
 
 
 def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
-    """An interrupted shard transfer keeps a hash bucket for its next attempt only if it has all the bucket's chunks."""
+    """Violates: an interrupted shard transfer keeps a hash bucket only if it has all the bucket's chunks."""
 
     def resume(self: Staging, earlier: Staging) -> None:
         done = {bucket: each for bucket, each in earlier._done.items() if self._bucket_hashes[bucket] == each}
@@ -43,7 +43,7 @@ def keep_buckets_of_which_a_chunk_was_dropped(patch: Patch) -> None:
 
 
 def take_what_was_lost_for_removed(patch: Patch) -> None:
-    """If two replicas have applied the same events, an entry that one of them lacks was lost and is restored."""
+    """Violates: if two replicas have applied the same events, an entry that one of them lacks is restored."""
     patch.setattr(lost_parts, "can_detect", lambda shard, low: False)
 
 

@@ -17,7 +17,7 @@ from simulations.planted.replication import Planted
 
 
 def write_events_behind_their_state(patch: Patch) -> None:
-    """A history event is stored atomically with its turn's state."""
+    """Violates: a history event is stored atomically with its turn's state."""
     waiting: dict[int, tuple[Any, Any]] = {}
 
     def late_recorded(history: Lineage, call: Any, emitted: Any, *, ballot: Any, **rest: Any) -> Lineage:
@@ -31,7 +31,7 @@ def write_events_behind_their_state(patch: Patch) -> None:
 
 
 def copy_events_before_they_count(patch: Patch) -> None:
-    """Only events that a majority has confirmed are archived."""
+    """Violates: only events that a majority has confirmed are archived."""
 
     def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         self.confirmed = tail.last
@@ -42,7 +42,7 @@ def copy_events_before_they_count(patch: Patch) -> None:
 
 
 def put_events_beside_after_they_left(patch: Patch) -> None:
-    """One replication event both archives history events and removes them from the actor's state."""
+    """Violates: one replication event both archives history events and removes them from the actor's state."""
 
     def step(self: ArchiveProgress, replica: Replica, state: EntryKey, tail: Tail) -> tuple[Tail, list[Part]]:
         after, beside = original(self, replica, state, tail)
@@ -55,7 +55,7 @@ def put_events_beside_after_they_left(patch: Patch) -> None:
 
 
 def keep_histories_by_the_own_clock(patch: Patch) -> None:
-    """Timestamps and retention follow the voters' median clock."""
+    """Violates: timestamps and retention follow the voters' median clock."""
     patch.setattr(history_writes, "history_time_ms", lambda kernel: kernel.wall_ms)
 
 

@@ -24,49 +24,52 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def start_jobs_before_catching_up(patch: Patch) -> None:
-    """A node that has just started or returned waits for a majority, because its jobs may have ended elsewhere."""
+    """Violates: a node that has just started or returned waits for a majority before it starts jobs.
+
+    Its jobs may have ended elsewhere meanwhile.
+    """
     patch.setattr(LeaseView, "may_run_own_work", property(lambda self: True))
 
 
 def take_over_jobs_of_a_live_owner(patch: Patch) -> None:
-    """A job stays with its recorded owner while that node lives, whatever the hash says."""
+    """Violates: a job stays with its recorded owner while that node lives, whatever the hash says."""
     # Only the first attempt is taken, or the nodes would take the job from each other forever.
     patch.setattr(Failover, "is_orphan", lambda self, job: job.run.is_running and job.attempt == 1)
 
 
 def take_over_jobs_right_after_healing(patch: Patch) -> None:
-    """A node takes over a job only for a failure that it saw while caught up, and that a majority confirms."""
+    """Violates: a node takes over a job only for a failure that it saw while caught up and a majority confirms."""
     patch.setattr(Failover, "_has_failed", lambda self, node: self._lease.is_current and self.is_missing(node))
 
 
 def cancel_the_local_jobs_of_other_nodes(patch: Patch) -> None:
-    """Only the owner of a job that was accepted without a majority decides its outcome."""
+    """Violates: only the owner of a job that was accepted without a majority decides its outcome."""
     patch.setattr(Failover, "is_protected", lambda self, job: False)
 
 
 def never_take_over_jobs(patch: Patch) -> None:
-    """Another node continues the jobs of an owner that stays away."""
+    """Violates: another node continues the jobs of an owner that stays away."""
     patch.setattr(Failover, "is_successor", lambda self, job: False)
 
 
 def let_the_survivor_of_two_wait(patch: Patch) -> None:
-    """The survivor of exactly two voters runs all open jobs."""
+    """Violates: the survivor of exactly two voters runs all open jobs."""
     patch.setattr(Jobs, "_may_start_as_survivor", lambda self, job: False)
 
 
 def start_chosen_job_ids_unclaimed(patch: Patch) -> None:
-    """An id that may exist elsewhere is claimed under a ballot before its job starts."""
+    """Violates: an id that may exist elsewhere is claimed under a ballot before its job starts."""
     original = Submissions._first_version
     patch.setattr(Submissions, "_first_version", lambda self, job, *, is_new: original(self, job, is_new=True))
 
 
 def report_job_outcomes_unconfirmed(patch: Patch) -> None:
-    """An owner reports an outcome only after a majority has confirmed it."""
+    """Violates: an owner reports an outcome only after a majority has confirmed it."""
     patch.setattr(JobAgreement, "_decides_alone", lambda self, job: job.node == self._here and job.is_claimed)
 
 
 def cancel_jobs_without_a_ballot(patch: Patch) -> None:
-    """A cancellation is a compare-and-set, which finds an outcome that its node has not received yet."""
+    """Violates: a cancellation is a compare-and-set, which finds an outcome that its node has not received yet."""
     original = JobAgreement._decides_alone
 
     def decides_alone(self: JobAgreement, job: Job) -> bool:
@@ -76,7 +79,7 @@ def cancel_jobs_without_a_ballot(patch: Patch) -> None:
 
 
 def confirm_job_outcomes_under_old_ballots(patch: Patch) -> None:
-    """Voters refuse an outcome under a ballot that is lower than their promise."""
+    """Violates: voters refuse an outcome under a ballot that is lower than their promise."""
     original = Replica.acknowledge
 
     def acknowledge(self: Replica, ticket: Hashable, *arguments: Any, **options: Any) -> None:
@@ -88,7 +91,7 @@ def confirm_job_outcomes_under_old_ballots(patch: Patch) -> None:
 
 
 def overwrite_a_proposed_job_outcome(patch: Patch) -> None:
-    """A compare-and-set adopts an outcome that it finds, because a majority may have confirmed it."""
+    """Violates: a compare-and-set adopts an outcome that it finds, because a majority may have confirmed it."""
     original = JobAgreement._next_version
 
     def next_version(self: JobAgreement, record: Record) -> Job | None:
@@ -100,7 +103,7 @@ def overwrite_a_proposed_job_outcome(patch: Patch) -> None:
 
 
 def free_a_slot_before_its_handler_has_ended(patch: Patch) -> None:
-    """A cancelled handler occupies its slot until it has really ended."""
+    """Violates: a cancelled handler occupies its slot until it has really ended."""
 
     def busy(host: Host, kind: Kind) -> int:
         return sum(turn.caller is not None for each in host.concurrent.get(kind, ()) for turn in each.in_flight)
@@ -109,14 +112,14 @@ def free_a_slot_before_its_handler_has_ended(patch: Patch) -> None:
 
 
 def stall_the_queue_after_a_cancelled_job(patch: Patch) -> None:
-    """The queue is woken when a cancelled handler has ended."""
+    """Violates: the queue is woken when a cancelled handler has ended."""
     original = Attempts.take_freed
     patch.setattr(Attempts, "take_freed", lambda self: original(self)[:0])
     patch.setattr(ReadyJobs, "kinds", property(lambda self: ()))  # the periodic check would hide the bug
 
 
 def blame_every_job_for_a_crash(patch: Patch) -> None:
-    """A host's crash is blamed on a job only if it was the only job there, or the only one suspected of a crash."""
+    """Violates: a host's crash is blamed on a job only if it was the only job there, or the only suspect."""
     original = Attempts._crashed
 
     def crashed(self: Attempts, jobs: Sequence[tuple[Record, Job]]) -> None:
@@ -128,7 +131,7 @@ def blame_every_job_for_a_crash(patch: Patch) -> None:
 
 
 def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> RunPlan:
-    """Returns the plan with these jobs and faults, and with hardly anything else."""
+    """Returns the plan with these jobs and faults, and almost no other load or faults."""
     workload = replace(plan.workload, clients=1, think_ns_mean=5 * SECOND_NS, padding=0, turns=0.0, overload_clients=0)
     others = dict.fromkeys(("messages", "flows", "state", "actors", "blackbox", "hostile", "payload_loss"))
     quiet = {"datagrams": PathShape(), "segments": PathShape(), "disk": DiskShape(), "stays_down": False}
@@ -136,44 +139,44 @@ def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> Ru
 
 
 def short_jobs(plan: RunPlan) -> RunPlan:
-    """Many short jobs, so that cancellations and repeated submissions race with their ends."""
+    """Biases a run to many short jobs, so that cancellations and repeated submissions race with their ends."""
     jobs = JobPlan(think_ns_mean=100 * MILLISECOND_NS, job_ns_max=10 * MILLISECOND_NS, limit=16, cancels=0.8)
     return _only(plan, jobs, FaultPlan(), faulty_ns=7 * SECOND_NS, nodes=3, hostless=0)
 
 
 def one_slot(plan: RunPlan) -> RunPlan:
-    """A queue in front of a single slot."""
+    """Biases a run to a queue in front of a single slot."""
     jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=8 * SECOND_NS, limit=1)
     return _only(plan, jobs, FaultPlan(), faulty_ns=12 * SECOND_NS, hostless=plan.nodes - 1)
 
 
 def long_jobs(plan: RunPlan) -> RunPlan:
-    """Jobs of some seconds on three nodes, and nothing goes wrong."""
+    """Biases a run to jobs that take a few seconds, on three nodes without faults."""
     jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=3 * SECOND_NS, cancels=0.0)
     return _only(plan, jobs, FaultPlan(), faulty_ns=10 * SECOND_NS, nodes=3, hostless=0)
 
 
 def poison_jobs(plan: RunPlan) -> RunPlan:
-    """Some jobs crash the only host, and nothing else goes wrong."""
+    """Biases a run to jobs that sometimes crash the only host, without other faults."""
     jobs = JobPlan(think_ns_mean=2 * SECOND_NS, job_ns_max=10 * SECOND_NS, poison=0.1)
     return _only(plan, jobs, FaultPlan(), hostless=plan.nodes - 1)
 
 
 def jobs_in_partitions(plan: RunPlan) -> RunPlan:
-    """Long jobs, while nodes are isolated until the others have taken over."""
+    """Biases a run to long jobs, while nodes are isolated until the others have taken over."""
     jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=20 * SECOND_NS, limit=8)
     return _only(plan, jobs, FaultPlan(takeovers=2), faulty_ns=60 * SECOND_NS, hostless=0)
 
 
 def queued_jobs_in_crashes(plan: RunPlan) -> RunPlan:
-    """Queues at nodes that crash, and stay down until the others have run their jobs."""
+    """Biases a run to queues at nodes that crash, and stay down until the others have run their jobs."""
     jobs = JobPlan(think_ns_mean=SECOND_NS, job_ns_max=6 * SECOND_NS, limit=1)
     faults = FaultPlan(crashes=2, disk_losses=0.0, all_at_once=0.0, down_ns_max=40 * SECOND_NS)
     return _only(plan, jobs, faults, faulty_ns=60 * SECOND_NS, hostless=0)
 
 
 def an_owner_stays_down(plan: RunPlan) -> RunPlan:
-    """One node is killed with running jobs, and returns only when they have ended."""
+    """Biases a run to a node that is killed while it runs jobs, and returns only after they have ended."""
     return _only(plan, JobPlan(think_ns_mean=SECOND_NS), FaultPlan(), stays_down=True, hostless=0)
 
 

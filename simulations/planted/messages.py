@@ -36,7 +36,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def note_each_try_in_the_message(patch: Patch) -> None:
-    """A message is written once, and then only removed: a write that is concurrent with its removal survives it."""
+    """Violates: a stored message is never rewritten, because a concurrent write would survive its removal."""
 
     def ended(self: Dispatcher, run: _Run, answer: CallFailure | str) -> None:
         original(self, run, answer)
@@ -55,7 +55,7 @@ def note_each_try_in_the_message(patch: Patch) -> None:
 
 
 def take_a_message_from_all_groups(patch: Patch) -> None:
-    """Each consumer group removes only its own copy of a message."""
+    """Violates: each consumer group removes only its own copy of a message."""
 
     def ended(self: Dispatcher, run: _Run, answer: CallFailure | str) -> None:
         original(self, run, answer)
@@ -74,7 +74,7 @@ def take_a_message_from_all_groups(patch: Patch) -> None:
 
 
 def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:
-    """An ordered subscriber's message waits for all earlier messages of its publisher's node."""
+    """Violates: an ordered subscriber's message waits for all earlier messages of its publisher's node."""
 
     def has_all_between(self: Replica, key: EntryKey, first: int, last: int) -> bool:
         del self, key, first, last
@@ -84,12 +84,12 @@ def take_the_next_message_before_an_earlier_one_came(patch: Patch) -> None:
 
 
 def take_the_messages_of_a_new_run_without_catching_up(patch: Patch) -> None:
-    """In order, the first message after a node's restart waits for the messages of the node's earlier runs."""
+    """Violates: with ordered delivery, a node's first message after a restart waits for its earlier messages."""
     patch.setattr(MessageOrder, "_lacks_earlier_run", lambda self, run: False)
 
 
 def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
-    """An outbox call is stored before its target is resolved."""
+    """Violates: an outbox call is stored before its target is resolved."""
 
     def take_stateless(self: OutboxCalls, turn: Any, workflow: Workflow) -> Workflow | None:
         original(self, turn, workflow._replace(effects=()))
@@ -101,17 +101,17 @@ def route_a_stateless_turns_effects_before_storing_them(patch: Patch) -> None:
 
 
 def let_effects_inherit_the_node_pin(patch: Patch) -> None:
-    """An effect runs wherever its target runs, whichever node the first call named."""
+    """Violates: an effect runs wherever its target runs, whichever node the first call named."""
     patch.setattr(outbox_calls, "_OWN", ONE_CALL | NOT_INHERITED - {NODE_METADATA})
 
 
 def publish_before_catching_up(patch: Patch) -> None:
-    """A node that has just started learns the subscriptions before it stores a message."""
+    """Violates: a node that has just started learns the subscriptions before it stores a message."""
     patch.setattr(Publishing, "is_ready", property(lambda _: True))
 
 
 def acknowledge_a_subscription_that_others_lack(patch: Patch) -> None:
-    """A subscription is acknowledged when the linked nodes have it."""
+    """Violates: a subscription is acknowledged when the linked nodes have it."""
 
     def confirm(self: Publishing, turn: Any, actor: Any, now_ns: int) -> None:
         self._replies.reply(turn, "", b"")
@@ -120,7 +120,7 @@ def acknowledge_a_subscription_that_others_lack(patch: Patch) -> None:
 
 
 def drop_the_oldest_messages_of_a_full_backlog(patch: Patch) -> None:
-    """A full backlog refuses new messages."""
+    """Violates: a full backlog refuses new messages."""
 
     def refusal(self: BacklogLimits, backlogs: Sequence[Backlog], size_bytes: int) -> tuple[ErrorCode, str] | None:
         for block in [each.oldest_blocks()[0] for each in backlogs if each.count >= self.count_max]:
@@ -131,7 +131,10 @@ def drop_the_oldest_messages_of_a_full_backlog(patch: Patch) -> None:
 
 
 def expire_a_block_with_its_first_message(patch: Patch) -> None:
-    """A message does not expire because an older message is in its block. Five seconds stand for the 30 days."""
+    """Violates: a message does not expire together with an older message in its block.
+
+    The patch uses five seconds in place of the 30 days.
+    """
 
     def changed(self: DurableMessages, block: EntryKey, touched: Any, *, is_loaded: bool = False) -> None:
         original(self, block, touched, is_loaded=is_loaded)
@@ -143,7 +146,7 @@ def expire_a_block_with_its_first_message(patch: Patch) -> None:
 
 
 def take_a_backlog_block_by_block(patch: Patch) -> None:
-    """An ordered subscriber gets its backlog in publishing order, also within one stored block of messages."""
+    """Violates: an ordered subscriber gets its backlog in publishing order, also within one stored block."""
 
     def push(self: Backlog, block: EntryKey, elements: Mapping[bytes, Any]) -> None:
         for element in elements:
@@ -153,7 +156,7 @@ def take_a_backlog_block_by_block(patch: Patch) -> None:
 
 
 def give_all_messages_to_one_consumer(patch: Patch) -> None:
-    """The consumers of a group share its messages."""
+    """Violates: the consumers of a group share its messages."""
 
     def offer(self: Balancer, consumers: Sequence[Consumer], *, now_ns: int) -> int:
         return original(self, consumers[:1], now_ns=now_ns)
@@ -163,7 +166,7 @@ def give_all_messages_to_one_consumer(patch: Patch) -> None:
 
 
 def claim_occurrences_by_the_own_clock(patch: Patch) -> None:
-    """Cron occurrences become due by the voters' median clock."""
+    """Violates: cron occurrences become due by the voters' median clock."""
     patch.setattr(Kernel, "agreed_ms", property(lambda kernel: kernel.wall_ms))
 
 
@@ -175,14 +178,14 @@ def messages_all_the_time(plan: RunPlan) -> RunPlan:
 
 
 def messages_that_are_often_rejected(plan: RunPlan) -> RunPlan:
-    """Busy clients, with frequent partitions while messages are retried."""
+    """Biases a run to busy clients, with frequent partitions while messages are retried."""
     plan = messages_all_the_time(plan)
     messages = replace(plan.messages or MessagePlan(), rejections=4)
     return replace(plan, messages=messages, faults=FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS))
 
 
 def messages_over_bad_lines(plan: RunPlan) -> RunPlan:
-    """Busy clients, with replication messages that are lost and reordered."""
+    """Biases a run to busy clients, with replication messages that are lost and reordered."""
     shape = PathShape(delay_ns_max=100 * MILLISECOND_NS, loss=0.2)
     return replace(messages_all_the_time(plan), payload_loss=shape)
 
@@ -201,29 +204,29 @@ def _restarts(count: int, down_s: int) -> FaultPlan:
 
 
 def sales_with_restarts(plan: RunPlan) -> RunPlan:
-    """The only host of a target is restarted, and stays down until the others notice."""
+    """Biases a run to restarts of a target's only host, which stays down until the other nodes notice."""
     return replace(_only(plan, "outbox", _restarts(4, 20), 500), faulty_ns=2 * plan.faulty_ns)
 
 
 def subscriptions_with_restarts(plan: RunPlan) -> RunPlan:
-    """Nodes miss new subscriptions while they are down."""
+    """Biases a run to nodes that miss new subscriptions while they are down."""
     return _only(plan, "subscriptions", _restarts(3, 5), 50)
 
 
 def subscriptions_with_slow_pushes(plan: RunPlan) -> RunPlan:
-    """A new subscription takes a while to reach the other nodes."""
+    """Biases a run to new subscriptions that reach the other nodes late."""
     plan = _only(plan, "subscriptions", FaultPlan(), 50)
     return replace(plan, replication=replace(plan.replication, push_interval_ns=SECOND_NS))
 
 
 def small_backlogs_and_a_stuck_reader(plan: RunPlan) -> RunPlan:
-    """No faults, but backlogs fill up and one reader never acknowledges."""
+    """Biases a run to backlogs that fill up and one reader that never acknowledges, without faults."""
     plan = _only(plan, "subscriptions", FaultPlan())
     return replace(plan, messages=replace(plan.messages or MessagePlan(), backlog_max=30, has_stuck_reader=True))
 
 
 def one_clock_jumps(plan: RunPlan) -> RunPlan:
-    """The clock of one node is wrong by up to an hour."""
+    """Biases a run to one node whose clock is wrong by up to an hour."""
     return _only(plan, "schedules", FaultPlan(clock_jumps=1))
 
 

@@ -66,9 +66,9 @@ class Catch:
     """The result of trying to catch one planted bug.
 
     Attributes:
-        name: of the bug.
-        seeds: how many runs it took, by try; None where it got through.
-        failure: what the first catch said.
+        name: the bug's name.
+        seeds: for each attempt, the number of seeds until the bug was caught; None if it was missed.
+        failure: the failure message of the first catch.
     """
 
     name: str
@@ -84,18 +84,18 @@ class Catch:
 
 
 def run_focused(seed: int, focus: Focus) -> RunResult:
-    """Returns a short random plan, biased towards the bug's situation."""
+    """Runs a short random plan that is biased towards the bug's situation, and returns the result."""
     plan = draw_plan(seed, SeedStreams(seed), seconds=SECONDS, nodes=NODES)
     # Black-box clients run only for the bugs that need them.
     return execute(focus(replace(plan, blackbox=None)))
 
 
 def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, str]:
-    """Plants a bug and runs seeds until one fails: how many it took, and what failed.
+    """Plants a bug and runs seeds until one fails. Returns the number of seeds and the failure, or `(None, "")`.
 
     Args:
         planted: the bug.
-        first: seed to begin with; None for the one that is known to show the bug.
+        first: the first seed; None for the seed that is known to expose the bug.
 
     Raises:
         AssertionError: the seed fails without the bug, too.
@@ -110,7 +110,7 @@ def catch(planted: Planted, *, first: int | None = None) -> tuple[int | None, st
         patch.undo()
     if not failures:
         return None, ""
-    # Each scenario is a test of its own.
+    # Scenarios are not rerun here, because separate tests run them without a bug.
     if not planted.scenario and (anyway := _failures(seed, replace(planted, is_repeated=False))):
         raise AssertionError(f"seed {seed} of {planted.plant.__name__} fails without the bug: {anyway[0]}")
     return seed - first + 1, failures[0]
@@ -129,7 +129,7 @@ def try_all(names: Sequence[str] = (), *, tries: int = TRIES, jobs: int = 1) -> 
 
 
 def try_one(name: str, tries: int) -> Catch:
-    """Tries one planted bug."""
+    """Tries to catch one planted bug `tries` times, each time from a different first seed."""
     planted = _named(name)
     caught = [catch(planted, first=1 + STRIDE * number) for number in range(tries)]
     failure = next((failure for _, failure in caught if failure), "")
@@ -153,7 +153,7 @@ def _failures(seed: int, planted: Planted) -> list[str]:
         if planted.history is not None:
             return planted.history(seed)
         result = run_focused(seed, planted.focus)
-    except Exception as error:  # a bug that makes a core raise is caught by that
+    except Exception as error:  # an exception in a core also counts as catching the bug
         return [f"raised {error!r:.200}"]
     if planted.is_repeated and not result.failures:
         there = elsewhere("simulations.planted.mutations", planted.plant.__name__, str(seed))

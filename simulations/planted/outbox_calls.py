@@ -32,7 +32,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
-    """A turn's outbox calls are part of the value that it writes."""
+    """Violates: a turn's outbox calls are part of the value that it writes."""
 
     def take(self: OutboxCalls, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
         del self, turn, state
@@ -42,7 +42,7 @@ def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
 
 
 def keep_calls_before_their_turn_counts(patch: Patch) -> None:
-    """An outbox call is passed to the scheduler only after a majority has confirmed it."""
+    """Violates: an outbox call is passed to the scheduler only after a majority has confirmed it."""
 
     def write(replica: Replica, activation: Activation, state: OpaqueState, history: Lineage, **given: Any) -> Any:
         return write_state(replica, activation, state, history, **given, relayed=history.calls)
@@ -51,7 +51,7 @@ def keep_calls_before_their_turn_counts(patch: Patch) -> None:
 
 
 def keep_calls_after_they_left_their_state(patch: Patch) -> None:
-    """One replication event both passes an outbox call to the scheduler and removes it from the actor's state."""
+    """Violates: one replication event both schedules an outbox call and removes it from the actor's state."""
     memory: dict[Activation, list[DurableCall]] = {}
 
     def write(replica: Replica, activation: Activation, calls: Sequence[DurableCall], *, wall_ms: int) -> None:
@@ -78,7 +78,7 @@ def keep_calls_after_they_left_their_state(patch: Patch) -> None:
 
 
 def answer_before_calls_are_moved_out(patch: Patch) -> None:
-    """A turn is acknowledged once a majority has the event that relays its outbox calls."""
+    """Violates: a turn is acknowledged once a majority has the event that relays its outbox calls."""
     confirmed: dict[Activation, set[str]] = {}
 
     def run(self: OutboxRelay, *, now_ns: int) -> None:
@@ -95,7 +95,7 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
 
 
 def forget_what_a_kept_call_is(patch: Patch) -> None:
-    """A durable call that is delivered twice is applied once."""
+    """Violates: a durable call that is delivered twice is applied once."""
 
     def start(self: Dispatcher, run: _Run) -> None:
         run.task.metadata.pop(OPERATION_METADATA, None)
@@ -106,7 +106,7 @@ def forget_what_a_kept_call_is(patch: Patch) -> None:
 
 
 def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:
-    """A cron occurrence is claimed by a linearizable write before it runs."""
+    """Violates: a cron occurrence is claimed by a linearizable write before it runs."""
 
     def write(self: CronSchedules, key: EntryKey, *values: Any, done: Callable[[CallFailure | str], None]) -> None:
         *written, left = (*values, ()) if len(values) == 2 else values
@@ -123,7 +123,7 @@ def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:
 
 
 def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
-    """The write that claims an occurrence also stores its outbox call."""
+    """Violates: the write that claims an occurrence also stores its outbox call."""
 
     def write(
         self: CronSchedules,
@@ -156,19 +156,19 @@ def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
 
 
 def owners_of_schedules_end(plan: RunPlan) -> RunPlan:
-    """Nodes crash between two commits, and stay up long enough between crashes to claim an occurrence."""
+    """Biases a run to crashes between two commits, far enough apart that nodes can claim cron occurrences."""
     faults = FaultPlan(kills=8, disk_losses=0.0, down_ns_max=SECOND_NS)
     return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, asking=0.1, clients=1)
 
 
 def schedules_are_split(plan: RunPlan) -> RunPlan:
-    """Partitions that last until each side declares the other dead."""
+    """Biases a run to partitions that last until each side declares the other dead."""
     faults = FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS)
     return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, asking=0.1, clients=1)
 
 
 def turns_leave_calls(plan: RunPlan) -> RunPlan:
-    """Every turn requests a delayed call, and nodes crash between two commits."""
+    """Biases a run to turns that all request a delayed call, and crashes between two commits."""
     faults = FaultPlan(kills=40, disk_losses=0.0, down_ns_max=SECOND_NS)
     return busy(replace(plan, faults=faults, stays_down=False), later=0.0, asking=1.0, turns_waiting=0.0, ledgers=1)
 

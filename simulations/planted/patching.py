@@ -7,7 +7,7 @@ from typing import Any
 
 
 class Patch:
-    """Replaces attributes, and puts them back."""
+    """Replaces attributes, and restores them on `undo`."""
 
     def __init__(self) -> None:
         self._undo: list[tuple[Any, str, Any]] = []
@@ -26,7 +26,7 @@ class Patch:
         setattr(owner, name, value)
 
     def undo(self) -> None:
-        """Puts everything back."""
+        """Restores all replaced attributes."""
         while self._undo:
             setattr(*self._undo.pop())
 

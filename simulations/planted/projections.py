@@ -14,7 +14,7 @@ from simulations.world.scheduler import SECOND_NS
 
 
 def take_events_as_they_come(patch: Patch) -> None:
-    """A projection stores its offset for each source. Earlier events are skipped, and later events wait."""
+    """Violates: a projection stores its offset for each source. Earlier events are skipped, and later events wait."""
 
     def has_taken(self: StateAccess, activation: Any, turn: Any, told: Any, *, now_ns: int, wall_ms: int) -> bool:
         del self, activation, turn, told, now_ns, wall_ms
@@ -24,13 +24,13 @@ def take_events_as_they_come(patch: Patch) -> None:
 
 
 def store_offsets_under_method_names(patch: Patch) -> None:
-    """A projection's renamed handler continues from its previous offsets."""
+    """Violates: a projection's renamed handler continues from its previous offsets."""
     patch.setattr(projection_tracks, "_RULES", projection_tracks._RULES[:1])
     patch.setattr(projection_tracks, "_overlap", lambda _track, _handler: False)
 
 
 def carts_are_followed(plan: RunPlan) -> RunPlan:
-    """Busy clients, with some crashes and partitions."""
+    """Biases a run to busy clients, with some crashes and partitions."""
     faults = FaultPlan(kills=5, partitions=3, partition_ns_max=4 * SECOND_NS, disk_losses=0.0, down_ns_max=SECOND_NS)
     plan = replace(plan, faults=faults, stays_down=False, hostile=None, mailbox_max=1_024)
     return busy(plan, later=0.0, turns_waiting=0.0, clients=8, follows=True)

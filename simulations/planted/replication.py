@@ -51,12 +51,12 @@ Focus = Callable[[RunPlan], RunPlan]
 
 
 def acknowledge_before_sync(patch: Patch) -> None:
-    """A reply waits until its update is on disk."""
+    """Violates: a reply waits until its update is on disk."""
     patch.setattr(Replies, "hold", Replies.reply)
 
 
 def show_reads_before_sync(patch: Patch) -> None:
-    """A reader sees nothing that a crash could take back."""
+    """Violates: a read shows nothing that a crash could undo."""
 
     async def committed(self: Engine) -> None:
         del self
@@ -65,7 +65,7 @@ def show_reads_before_sync(patch: Patch) -> None:
 
 
 def compress_contexts_to_their_maximum(patch: Patch) -> None:
-    """A causal context never holds a dot that was not added, so its gaps are preserved."""
+    """Violates: a causal context never holds a dot that was not added, so its gaps are preserved."""
 
     def count_applied(self: Shard, event: Any) -> None:
         self.applied.add_run((event.first >> 44) << 44 | 1, event.last)
@@ -75,7 +75,7 @@ def compress_contexts_to_their_maximum(patch: Patch) -> None:
 
 
 def repair_by_what_is_known(patch: Patch) -> None:
-    """A repair sends what the peer has not applied: a peer can know the dot of an event that never reached it."""
+    """Violates: a repair sends what the peer has not applied, because a peer can know a dot without its event."""
 
     def learn(self: Shard, entry: Entry, context: CausalContext) -> None:
         original(self, entry, context)
@@ -86,7 +86,7 @@ def repair_by_what_is_known(patch: Patch) -> None:
 
 
 def repair_without_base(patch: Patch) -> None:
-    """A repaired entry is sent with the causal context that both sides share, or old dots would look concurrent."""
+    """Violates: a repaired entry is sent with the shared causal context, or old dots would look concurrent."""
 
     def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)
@@ -97,7 +97,7 @@ def repair_without_base(patch: Patch) -> None:
 
 
 def mark_unapplied_events_as_applied(patch: Patch) -> None:
-    """A repair marks the dots that its sender never applied, so that the receiver does not count them as applied."""
+    """Violates: a repair marks the dots that its sender never applied, so the receiver does not count them."""
 
     def own_dots(self: RepairSession, number: int) -> tuple[CausalContext, CausalContext]:
         return original(self, number)[0], CausalContext(self.shard.table)
@@ -107,7 +107,10 @@ def mark_unapplied_events_as_applied(patch: Patch) -> None:
 
 
 def repair_on_the_base_of_the_first_chunk(patch: Patch) -> None:
-    """A repair chunk's causal context is as new as its entries; see the scenario `removal_learnt_between_chunks`."""
+    """Violates: a repair chunk's causal context is as new as its entries.
+
+    See the scenario `removal_learnt_between_chunks`.
+    """
 
     def refresh(self: RepairSession) -> None:
         base = self._base
@@ -120,7 +123,10 @@ def repair_on_the_base_of_the_first_chunk(patch: Patch) -> None:
 
 
 def send_the_whole_context_with_a_part(patch: Patch) -> None:
-    """A causal context is merged only with all entries that it covers, or entries still to come would look removed."""
+    """Violates: a causal context is merged only with all entries that it covers.
+
+    Otherwise the entries of later chunks would look removed.
+    """
 
     def own_dots(self: RepairSession, number: int) -> tuple[CausalContext, CausalContext]:
         return self.shard.known.copy(), self.shard.known.difference(self.shard.applied)
@@ -129,13 +135,13 @@ def send_the_whole_context_with_a_part(patch: Patch) -> None:
 
 
 def never_repair(patch: Patch) -> None:
-    """Anti-entropy delivers the events of a lost push."""
+    """Violates: anti-entropy delivers the events of a lost push."""
     patch.setattr(Repairer, "begin_round", lambda self, relay, awaited: self._arm())
     patch.setattr(Repairer, "asks_first", lambda self, peer: False)
 
 
 def drop_deltas_of_removals(patch: Patch) -> None:
-    """A removal is replicated like any other event."""
+    """Violates: a removal is replicated like any other event."""
 
     def absorb(self: Shard, entry: Entry, delta: Any, ready: Any = None) -> Any:
         if entry.data_type.is_bottom(delta.store):
@@ -147,7 +153,7 @@ def drop_deltas_of_removals(patch: Patch) -> None:
 
 
 def reuse_replica_id_after_lost_state(patch: Patch) -> None:
-    """A node takes a new replica id at every start, whatever its disk holds."""
+    """Violates: a node takes a new replica id at every start, whatever its disk holds."""
 
     def new_replica_id(self: SimulatedNode, *, is_fresh: bool) -> bytes:
         return self.name.encode().ljust(16, b".") if is_fresh else original(self, is_fresh=is_fresh)
@@ -160,12 +166,12 @@ def reuse_replica_id_after_lost_state(patch: Patch) -> None:
 
 
 def compute_turn_on_current_state(patch: Patch) -> None:
-    """A turn's mutations are computed on what its handler saw."""
+    """Violates: a turn's mutations are computed on what its handler saw."""
     patch.setattr(Entry, "detach", lambda self: None)
 
 
 def note_applied_at_the_end_of_a_checkpoint(patch: Patch) -> None:
-    """A checkpoint stores the set of applied events from its start, so that set is never ahead of its entries."""
+    """Violates: a checkpoint stores the applied set from its start, so the set is never ahead of its entries."""
 
     def finish(self: Checkpoints) -> Any:
         self._marks = [
@@ -178,12 +184,12 @@ def note_applied_at_the_end_of_a_checkpoint(patch: Patch) -> None:
 
 
 def load_without_the_log(patch: Patch) -> None:
-    """Recovery replays the log after the last checkpoint."""
+    """Violates: recovery replays the log after the last checkpoint."""
     patch.setattr(Replay, "take", lambda self, message: None)
 
 
 def forget_to_log_what_peers_send(patch: Patch) -> None:
-    """What was received is logged before it is shown to anybody."""
+    """Violates: received events are logged before they become visible."""
 
     def on_push(self: Exchange, *arguments: Any) -> Any:
         self._event_writer.log_push = lambda message, system, events: None  # type: ignore[method-assign]
@@ -197,22 +203,22 @@ def forget_to_log_what_peers_send(patch: Patch) -> None:
 
 
 def never_refute(patch: Patch) -> None:
-    """A live member contradicts claims of its death."""
+    """Violates: a live member contradicts claims of its death."""
     patch.setattr(Refuter, "refute", lambda self, incarnation: None)
 
 
 def never_declare_dead(patch: Patch) -> None:
-    """A suspicion that nobody refutes ends in death."""
+    """Violates: a suspicion that nobody refutes ends in death."""
     patch.setattr(Rules, "on_suspicion_over", lambda self, name: None)
 
 
 def break_ties_by_arrival(patch: Patch) -> None:
-    """Which of several concurrent writes a register shows does not depend on the order in which they came."""
+    """Violates: the winner of concurrent writes to a register does not depend on their order of arrival."""
     patch.setattr(registers, "by_rank", lambda store: list(store.values())[::-1])
 
 
 def absorb_context_early(patch: Patch) -> None:
-    """A causal context is merged with the entries that it covers, because otherwise new dots would look removed."""
+    """Violates: a causal context is merged together with its entries, or new dots would look removed."""
 
     def absorb(self: Shard, entry: Entry, delta: Any, *ready: Any) -> Any:
         self.known.update(delta.context)
@@ -223,7 +229,7 @@ def absorb_context_early(patch: Patch) -> None:
 
 
 def put_two_entries_under_one_dot(patch: Patch) -> None:
-    """Each primitive mutation takes a dot of its own."""
+    """Violates: each primitive mutation takes a dot of its own."""
 
     def next_dot(self: OwnDots) -> Any:
         dot = self.next
@@ -234,18 +240,18 @@ def put_two_entries_under_one_dot(patch: Patch) -> None:
 
 
 def acknowledge_levels_with_one_disk(patch: Patch) -> None:
-    """A write is acknowledged only when as many disks have it as its consistency level requires."""
+    """Violates: a write is acknowledged only when as many disks have it as its consistency level requires."""
     for module in (coordinator, writes):
         patch.setattr(module, "needed_of", lambda level, voters, kernel: 1)
 
 
 def answer_well_after_a_failed_commit(patch: Patch) -> None:
-    """An update whose commit failed is not acknowledged."""
+    """Violates: an update whose commit failed is not acknowledged."""
     patch.setattr(Replies, "commit_failed", lambda self, ticket, reason: self.committed(ticket))
 
 
 def expire_each_by_its_own_clock(patch: Patch) -> None:
-    """An expired entry is removed by an event, not dropped by each node in silence."""
+    """Violates: an expired entry is removed by a replicated event, not dropped silently by each node."""
 
     def hide(self: Expiry, key: Any, **rest: Any) -> None:
         original(self, key, **rest)
@@ -258,7 +264,7 @@ def expire_each_by_its_own_clock(patch: Patch) -> None:
 
 
 def expire_by_the_first_word(patch: Patch) -> None:
-    """An entry whose TTL was extended expires at the new time."""
+    """Violates: an entry whose TTL was extended expires at the new time."""
 
     def noted(self: Expiry, cell: Entry) -> None:
         before = dict(self._due)
@@ -270,7 +276,7 @@ def expire_by_the_first_word(patch: Patch) -> None:
 
 
 def forget_to_log_what_may_wait(patch: Patch) -> None:
-    """An update that does not wait for the disk is on it after the interval of its mode."""
+    """Violates: an update that does not wait for the disk is synced within the interval of its durability mode."""
     log_later = EventWriter._log_later
 
     def forget(self: EventWriter, message: bytes, events: int, put: Callable[[Record], None]) -> None:
@@ -288,7 +294,7 @@ def as_drawn(plan: RunPlan) -> RunPlan:
 
 
 def many_turns(plan: RunPlan) -> RunPlan:
-    """Turns that wait and race with updates from other nodes.
+    """Biases a run to turns that wait and race with updates from other nodes.
 
     There are sixteen sets, because later turns overwrite most mistakes and only each set's last turn shows them. There
     are no other faults, so that turns finish.
@@ -311,7 +317,7 @@ def many_turns(plan: RunPlan) -> RunPlan:
 
 
 def many_crashes(plan: RunPlan) -> RunPlan:
-    """Crashes, restarts and checkpoints all the time, on slow disks, with many readers."""
+    """Biases a run to crashes, restarts and checkpoints all the time, on slow disks, with many readers."""
     faults = replace(plan.faults, crashes=20, down_ns_max=SECOND_NS)
     workload = replace(plan.workload, clients=6, think_ns_mean=100 * MILLISECOND_NS, keys=1, up_counter=2.0, read=4.0)
     replication = replace(plan.replication, checkpoint_log_rows=5, checkpoint_slice_entries=1)
@@ -320,14 +326,14 @@ def many_crashes(plan: RunPlan) -> RunPlan:
 
 
 def many_lost_disks(plan: RunPlan) -> RunPlan:
-    """Updates at high levels, while nodes lose their disks one after another during partitions."""
+    """Biases a run to updates at high levels, while nodes lose their disks one after another during partitions."""
     faults = replace(plan.faults, crashes=6, disk_losses=1.0, down_ns_max=SECOND_NS, partitions=6, joins=0)
     workload = replace(plan.workload, clients=6, think_ns_mean=50 * MILLISECOND_NS, levels=1.0, turns=0.0)
     return replace(plan, faults=faults, workload=workload)
 
 
 def many_backups(plan: RunPlan) -> RunPlan:
-    """Crashes all the time, for long enough that some nodes come back on a backup."""
+    """Biases a run to constant crashes, for long enough that some nodes restart from a backup."""
     faults = FaultPlan(crashes=100, disk_losses=0.0, all_at_once=0.0, down_ns_max=SECOND_NS)
     replication = replace(plan.replication, checkpoint_log_rows=50)
     workload = replace(plan.workload, clients=4, padding=0, overload_clients=0)
@@ -336,25 +342,25 @@ def many_backups(plan: RunPlan) -> RunPlan:
 
 
 def many_failing_disks(plan: RunPlan) -> RunPlan:
-    """Disks that refuse transactions all the time."""
+    """Biases a run to disks whose transactions often fail."""
     disk = replace(plan.disk, error=0.02)
     workload = replace(plan.workload, clients=6, think_ns_mean=50 * MILLISECOND_NS)
     return replace(plan, disk=disk, workload=workload)
 
 
 def one_register(plan: RunPlan) -> RunPlan:
-    """Everybody writes one register."""
+    """Biases a run to clients that all write one register."""
     workload = replace(plan.workload, clients=6, think_ns_mean=50 * MILLISECOND_NS, keys=1, up_counter=0.0, read=0.0)
     return replace(plan, workload=replace(workload, mix=(("LWWRegister", 1.0),)))
 
 
 def one_set(plan: RunPlan) -> RunPlan:
-    """Everybody adds to one set and removes from it."""
+    """Biases a run to clients that all add to and remove from one set."""
     return replace(one_register(plan), workload=replace(one_register(plan).workload, mix=(("ORSet", 1.0),), elements=0))
 
 
 def many_brief(plan: RunPlan) -> RunPlan:
-    """Nothing but updates that do not wait for the disk, and a crash of all nodes when most should be on it."""
+    """Biases a run to updates that do not wait for the disk, and a crash of all nodes when most should be synced."""
     workload = replace(plan.workload, clients=6, think_ns_mean=200 * MILLISECOND_NS, brief=1.0, up_counter=0, read=0)
     rules = ((f"{BRIEF_PREFIX}*", 100),)
     # Repairs and checkpoints write to disk immediately, so make both rare.
@@ -367,13 +373,13 @@ def many_brief(plan: RunPlan) -> RunPlan:
 
 
 def many_expiring(plan: RunPlan) -> RunPlan:
-    """Sets that expire, updated all the time."""
+    """Biases a run to sets that expire, updated all the time."""
     workload = replace(plan.workload, clients=6, think_ns_mean=100 * MILLISECOND_NS, expiring=10.0)
     return replace(plan, workload=workload)
 
 
 def many_losses(plan: RunPlan) -> RunPlan:
-    """Lossy links, with additions to and removals from sets."""
+    """Biases a run to lossy links, with additions to and removals from sets."""
     workload = replace(
         plan.workload, clients=6, think_ns_mean=100 * MILLISECOND_NS, keys=2, elements=0, mix=(("ORSet", 1.0),)
     )
@@ -383,7 +389,7 @@ def many_losses(plan: RunPlan) -> RunPlan:
 
 
 def many_chunks(plan: RunPlan) -> RunPlan:
-    """Lossy links, and repairs with one entry per message while many entries change."""
+    """Biases a run to lossy links, and repairs with one entry per message while many entries change."""
     plan = many_losses(plan)
     workload = replace(plan.workload, keys=32, clients=8, think_ns_mean=40 * MILLISECOND_NS)
     replication = replace(plan.replication, shards=1, repair_chunk_bytes=1, repair_chunks_in_flight=1)
@@ -392,20 +398,20 @@ def many_chunks(plan: RunPlan) -> RunPlan:
 
 
 def late_answers(plan: RunPlan) -> RunPlan:
-    """Datagrams that take seconds, to and from nodes that go down for long."""
+    """Biases a run to datagrams that are delayed by seconds, and nodes that stay down for seconds."""
     datagrams = PathShape(delay_ns_max=500 * MILLISECOND_NS, tail=0.4, tail_ns_max=5 * SECOND_NS)
     faults = replace(plan.faults, crashes=8, down_ns_max=8 * SECOND_NS)
     return replace(plan, datagrams=datagrams, faults=faults)
 
 
 def full_mailboxes(plan: RunPlan) -> RunPlan:
-    """Slow handlers behind mailboxes for one call."""
+    """Biases a run to slow handlers whose mailboxes hold only one call."""
     plan = many_turns(plan)
     return replace(plan, mailbox_max=1, window_max=1, workload=replace(plan.workload, turns=1.0, keys=1))
 
 
 def many_routes(plan: RunPlan) -> RunPlan:
-    """Nodes without hosts, whose calls go to others."""
+    """Biases a run to a node without a host, which forwards its calls to other nodes."""
     workload = replace(plan.workload, turns=1.0, clients=6, keys=4, think_ns_mean=100 * MILLISECOND_NS)
     return replace(plan, hostless=1, workload=workload)
 
@@ -418,7 +424,7 @@ class Planted:
         plant: applies the patch.
         focus: biases the plan, for a bug that an ordinary run seldom exposes.
         scenario: the scenario that catches it, if random runs reach the branch too seldom; otherwise empty.
-        history: runs one short history of bare cores by its seed, for a bug that these catch instead of whole runs.
+        history: runs one short history of bare cores for a seed. If set, it replaces whole runs.
         is_repeated: each run is repeated in a process with another hash seed, and must be the same.
         first: the seed at which tests start, which exposes the bug early. It affects only their duration.
     """

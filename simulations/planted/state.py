@@ -37,7 +37,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def answer_reads_from_this_node(patch: Patch) -> None:
-    """A read asks as many voters as its consistency level requires."""
+    """Violates: a read asks as many voters as its consistency level requires."""
 
     def read(self: Coordinator, ticket: Any, key: Any, **rest: Any) -> None:
         original(self, ticket, key, **{**rest, "level": LOCAL})
@@ -47,7 +47,7 @@ def answer_reads_from_this_node(patch: Patch) -> None:
 
 
 def list_what_this_node_has(patch: Patch) -> None:
-    """A list asks as many voters as its consistency level requires, as a read of one entry does."""
+    """Violates: a list asks as many voters as its consistency level requires, as a read of one entry does."""
 
     async def read_range_at(self: ReplicaRequests, *_: Any, **__: Any) -> None:
         """Returns without asking any voter."""
@@ -56,12 +56,12 @@ def list_what_this_node_has(patch: Patch) -> None:
 
 
 def read_actions_from_this_node(patch: Patch) -> None:
-    """A read action of an actor asks as many voters as the call says."""
+    """Violates: a read action of an actor asks as many voters as the call's consistency level requires."""
     patch.setattr(state_access, "level_in", lambda *_: None)
 
 
 def count_by_the_failure_detector(patch: Patch) -> None:
-    """Partitions do not shorten the voter list, because otherwise both sides would have a majority."""
+    """Violates: partitions do not shorten the voter list, because otherwise both sides would have a majority."""
 
     def of(self: VoterLists, system: str) -> frozenset[str]:
         del system
@@ -71,7 +71,7 @@ def count_by_the_failure_detector(patch: Patch) -> None:
 
 
 def count_after_meeting_one(patch: Patch) -> None:
-    """A node with a new disk catches up with enough peers to intersect every majority before it counts."""
+    """Violates: a node with a new disk catches up with enough peers to intersect every majority before it counts."""
 
     def has_enough(self: Recovery) -> bool:
         return self._registrations.is_listed and (bool(self._reached) or not self._others())
@@ -80,7 +80,7 @@ def count_after_meeting_one(patch: Patch) -> None:
 
 
 def vote_for_the_disk_that_was_lost(patch: Patch) -> None:
-    """A node that lost its disk does not count toward quorum in place of that disk."""
+    """Violates: a node that lost its disk does not count toward quorum in place of that disk."""
 
     def loaded(self: Recovery, row: Any) -> None:
         original(self, row)
@@ -92,7 +92,7 @@ def vote_for_the_disk_that_was_lost(patch: Patch) -> None:
 
 
 def take_tokens_for_reached(patch: Patch) -> None:
-    """A read with a session token waits until this node has applied the events that the token names."""
+    """Violates: a read with a session token waits until this node has applied the events that the token names."""
     patch.setattr(Tokens, "_is_reached", lambda self, waiting: True)
 
 
@@ -100,7 +100,7 @@ def take_tokens_for_reached(patch: Patch) -> None:
 
 
 def make_an_event_of_each_key(patch: Patch) -> None:
-    """A batch is one event, so no node has only part of it."""
+    """Violates: a batch is one event, so no node has only part of it."""
 
     def apply_all(self: Updates, update: Update, **rest: Any) -> UpdateResult:
         if not update.others:
@@ -114,12 +114,12 @@ def make_an_event_of_each_key(patch: Patch) -> None:
 
 
 def forget_operation_ids(patch: Patch) -> None:
-    """An operation id is applied at most once."""
+    """Violates: an operation id is applied at most once."""
     patch.setattr(operation_ids, "is_repeated", lambda kept, operation_id, *, wall_ms: False)
 
 
 def delete_nothing(patch: Patch) -> None:
-    """A deletion removes everything that it saw."""
+    """Violates: a deletion removes everything that it saw."""
     patch.setattr(edge_state, "removal_of", lambda type_name: Operation("remove", ("what nobody added",)))
 
 
@@ -127,7 +127,7 @@ def delete_nothing(patch: Patch) -> None:
 
 
 def expire_at_half_of_the_time(patch: Patch) -> None:
-    """An entry lives for its full TTL."""
+    """Violates: an entry lives for its full TTL."""
 
     def writing(cell: Any, ttl_ms: int, *, wall_ms: int) -> Operation:
         return original(cell, ttl_ms // 2, wall_ms=wall_ms)
@@ -137,22 +137,22 @@ def expire_at_half_of_the_time(patch: Patch) -> None:
 
 
 def remove_by_one_clock(patch: Patch) -> None:
-    """A voter refuses the removal of an entry that has not expired by its own clock."""
+    """Violates: a voter refuses the removal of an entry that has not expired by its own clock."""
     patch.setattr(Quorum, "clocks_behind", lambda self, system: [])
 
 
 def show_what_has_expired(patch: Patch) -> None:
-    """An entry that has expired is not shown while it waits for its removal."""
+    """Violates: an entry that has expired is not shown while it waits for its removal."""
     patch.setattr(Expiry, "hide", lambda self, key, **_: None)
 
 
 def forget_expiries_at_a_start(patch: Patch) -> None:
-    """Entries still expire after a restart."""
+    """Violates: entries still expire after a restart."""
     patch.setattr(Expiry, "loaded", lambda self: None)
 
 
 def remove_what_is_not_whole(patch: Patch) -> None:
-    """A node removes an expired entry only if it has all updates that the expiry covers."""
+    """Violates: a node removes an expired entry only if it has all updates that the expiry covers."""
     patch.setattr(Expiry, "has_all_expiry_events", lambda self, key: True)
 
 
@@ -160,7 +160,7 @@ def remove_what_is_not_whole(patch: Patch) -> None:
 
 
 def miss_changes_while_the_reader_is_slow(patch: Patch) -> None:
-    """A slow reader gets coalesced changes, with none missing."""
+    """Violates: a slow reader gets coalesced changes, with none missing."""
 
     def mark(self: Watch, key: Any, now_ns: int, **rest: Any) -> None:
         if not self.queue:
@@ -171,7 +171,7 @@ def miss_changes_while_the_reader_is_slow(patch: Patch) -> None:
 
 
 def resume_one_message_early(patch: Patch) -> None:
-    """A reader that resumes gets exactly the changes after its last message."""
+    """Violates: a reader that resumes gets exactly the changes after its last message."""
 
     def rewind(self: Watch, seq: int) -> bool:
         return original(self, seq - 1 if seq > 1 else seq)
@@ -181,7 +181,7 @@ def resume_one_message_early(patch: Patch) -> None:
 
 
 def resume_behind_what_was_sent(patch: Patch) -> None:
-    """A message counts as received only when the reader says so."""
+    """Violates: a watch message counts as received only when the reader's resume token covers it."""
 
     def rewind(self: Watch, seq: int) -> bool:
         is_known = original(self, seq)
@@ -197,12 +197,12 @@ def resume_behind_what_was_sent(patch: Patch) -> None:
 
 
 def repair_across_what_was_trimmed(patch: Patch) -> None:
-    """A peer that lacks events which were trimmed from the index gets a shard transfer."""
+    """Violates: a peer that lacks events which were trimmed from the index gets a shard transfer."""
     patch.setattr(Shard, "reaches", lambda self, theirs: True)
 
 
 def absorb_half_of_a_fallback(patch: Patch) -> None:
-    """The context of a whole shard counts once all of its entries have arrived: else the missing ones look removed."""
+    """Violates: a shard transfer's context is merged only with all its entries, or the rest would look removed."""
 
     def take_over(self: Shard, offered: Any, states: Any, **rest: Any) -> Any:
         half = len(states) // 2
@@ -214,7 +214,7 @@ def absorb_half_of_a_fallback(patch: Patch) -> None:
 
 
 def trim_above_what_is_applied(patch: Patch) -> None:
-    """The index trims only events that this replica has applied."""
+    """Violates: the index trims only events that this replica has applied."""
 
     def trim(self: Shard, low: Any) -> None:
         original(self, low if low.issubset(self.low) else _without_gaps(self.known))
@@ -232,7 +232,7 @@ def _without_gaps(context: Any) -> Any:
 
 
 def load_entries_without_their_context(patch: Patch) -> None:
-    """A shard's snapshot includes its causal context, because otherwise removals would be forgotten."""
+    """Violates: a shard's snapshot includes its causal context, because otherwise removals would be forgotten."""
 
     def load_shard_row(self: RowLoader, key: bytes, data: bytes) -> None:
         original(self, key, data)
@@ -262,7 +262,7 @@ def _asking(plan: RunPlan, **changes: Any) -> RunPlan:
 
 
 def levels_behind_cuts(plan: RunPlan) -> RunPlan:
-    """Majority writes and reads on both sides of partitions that last until each side declares the other dead."""
+    """Biases a run to majority writes and reads in partitions that last until each side declares the other dead."""
     plan = _asking(plan, write=1.0, read=1.0, stickiness=0.0)
     faults = FaultPlan(partitions=2, partition_ns_max=60 * SECOND_NS)
     # Without the expected cluster size, which would be a lower bound for quorums.
@@ -270,45 +270,45 @@ def levels_behind_cuts(plan: RunPlan) -> RunPlan:
 
 
 def levels_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Majority writes and reads, while replication messages to some nodes are lost."""
+    """Biases a run to majority writes and reads, while replication messages to some nodes are lost."""
     loss = PathShape(delay_ns_max=50 * MILLISECOND_NS, loss=0.2)
     plan = _asking(plan, write=1.0, read=2.0, stickiness=0.0)
     return replace(plan, payload_loss=loss, faults=FaultPlan())
 
 
 def lists_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Majority writes and lists, while replication messages to some nodes are lost."""
+    """Biases a run to majority writes and lists, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
     return replace(plan, state=_asking(plan, write=1.0, survey=2.0, stickiness=0.0).state)
 
 
 def actions_on_lossy_links(plan: RunPlan) -> RunPlan:
-    """Majority writes and read actions of actors, while replication messages to some nodes are lost."""
+    """Biases a run to majority writes and read actions of actors, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
     return replace(plan, hostless=0, state=_asking(plan, write=1.0, read=2.0, by_actor=1.0, stickiness=0.0).state)
 
 
 def tokens_elsewhere(plan: RunPlan) -> RunPlan:
-    """Session tokens that reach a node before their events do."""
+    """Biases a run to session tokens that reach a node before their events do."""
     loss = PathShape(delay_ns_max=500 * MILLISECOND_NS, loss=0.3)
     return replace(_asking(plan, write=1.0, follow=2.0), payload_loss=loss)
 
 
 def batches_in_chunks(plan: RunPlan) -> RunPlan:
-    """Batches that are lost on the way and repaired in chunks of one entry."""
+    """Biases a run to batches that are lost on the way and repaired in chunks of one entry."""
     plan = _asking(plan, batch=1.0, scan=3.0, stickiness=0.0)
     return replace(plan, payload_loss=many_chunks(plan).payload_loss, replication=many_chunks(plan).replication)
 
 
 def many_attempts(plan: RunPlan) -> RunPlan:
-    """Operation ids, with frequent unknown outcomes."""
+    """Biases a run to operation ids, with frequent unknown outcomes."""
     plan = _asking(plan, once=1.0)
     faults = FaultPlan(crashes=6, disk_losses=0.0, down_ns_max=SECOND_NS, partitions=4, partition_ns_max=5 * SECOND_NS)
     return replace(plan, faults=faults)
 
 
 def many_deletions(plan: RunPlan) -> RunPlan:
-    """Sets that are deleted and recreated on all nodes, while replication messages are lost."""
+    """Biases a run to sets that are deleted and recreated on all nodes, while replication messages are lost."""
     return replace(
         levels_on_lossy_links(plan),
         state=_asking(plan, drop=1.0, stickiness=0.0, think_ns_mean=300 * MILLISECOND_NS).state,
@@ -316,14 +316,14 @@ def many_deletions(plan: RunPlan) -> RunPlan:
 
 
 def many_looks(plan: RunPlan) -> RunPlan:
-    """Sets that expire and are read constantly, at nodes that restart."""
+    """Biases a run to sets that expire and are read constantly, at nodes that restart."""
     faults = FaultPlan(crashes=4, disk_losses=0.0, all_at_once=0.0, down_ns_max=SECOND_NS)
     replication = replace(plan.replication, checkpoint_log_rows=5)
     return replace(_asking(plan, expire=1.0, look=3.0), faults=faults, replication=replication)
 
 
 def many_readers(plan: RunPlan) -> RunPlan:
-    """Readers that are slow and often away, on a mesh without faults, which needs little time to settle."""
+    """Biases a run to watch readers that are slow and often disconnect, on a mesh without faults."""
     changes = {"readers": 3, "away": 0.2, "away_ns_max": SECOND_NS, "slow_ns_max": 500 * MILLISECOND_NS}
     plan = _asking(plan, write=1.0, batch=1.0, interval_ms=0, **changes)
     return replace(plan, faults=FaultPlan(), settle_ns=30 * SECOND_NS)
@@ -346,7 +346,7 @@ def short_memories(plan: RunPlan) -> RunPlan:
 
 
 def looks_while_clocks_jump(plan: RunPlan) -> RunPlan:
-    """Sets that expire and are read constantly, while wall clocks jump by up to an hour."""
+    """Biases a run to sets that expire and are read constantly, while wall clocks jump by up to an hour."""
     return replace(many_looks(plan), faults=FaultPlan(clock_jumps=4))
 
 

@@ -17,7 +17,7 @@ from simulations.world.scheduler import MILLISECOND_NS
 
 
 def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
-    """An actor stops only after its queued calls."""
+    """Violates: an actor stops only after its queued calls."""
 
     def stop_here(self: Commands, turn: Turn, address: ActorAddress, now_ns: int) -> None:
         activation = self._lifecycle.activations.get(address)
@@ -33,7 +33,7 @@ def stop_in_the_middle_of_a_turn(patch: Patch) -> None:
 
 
 def forget_calls_behind_a_stop(patch: Patch) -> None:
-    """Calls that arrive after the stop reactivate the actor."""
+    """Violates: calls that arrive after the stop reactivate the actor."""
 
     def settle_drained(self: Lifecycle, *, now_ns: int) -> None:
         for activation in self._turns.drained:
@@ -45,7 +45,7 @@ def forget_calls_behind_a_stop(patch: Patch) -> None:
 
 
 def delete_an_actor_but_not_its_state(patch: Patch) -> None:
-    """A deleted actor restarts with an empty state."""
+    """Violates: a deleted actor restarts with an empty state."""
 
     def entries(self: Removal, actor: ActorAddress) -> list[EntryKey]:
         del self, actor
@@ -55,7 +55,7 @@ def delete_an_actor_but_not_its_state(patch: Patch) -> None:
 
 
 def actors_are_stopped(plan: RunPlan) -> RunPlan:
-    """A few actors that are constantly called and stopped, without other faults."""
+    """Biases a run to a few actors that are constantly called and stopped, without other faults."""
     workload = WorkloadPlan(
         clients=6,
         think_ns_mean=100 * MILLISECOND_NS,
@@ -70,7 +70,7 @@ def actors_are_stopped(plan: RunPlan) -> RunPlan:
 
 
 def actors_are_deleted(plan: RunPlan) -> RunPlan:
-    """Actors that are called and deleted on all nodes."""
+    """Biases a run to actors that are called and deleted on all nodes."""
     state = StatePlan(
         clients=4,
         think_ns_mean=100 * MILLISECOND_NS,

@@ -21,12 +21,12 @@ from simulations.tasks import stories
 
 
 def start_tasks_without_a_lease(patch: Patch) -> None:
-    """A node starts the durable calls that it owns only while it holds its lease."""
+    """Violates: a node starts the durable calls that it owns only while it holds its lease."""
     patch.setattr(LeaseView, "state", property(lambda self: LeaseState.CURRENT))
 
 
 def compute_owners_from_the_members(patch: Patch) -> None:
-    """The owner of a queue of durable calls is recorded; hashing over the members only proposes an owner."""
+    """Violates: the owner of a queue of durable calls is recorded; hashing over the members only proposes an owner."""
 
     def holds(self: Ownership, queue: Queue, *, is_busy: bool) -> bool:
         del is_busy
@@ -36,7 +36,7 @@ def compute_owners_from_the_members(patch: Patch) -> None:
 
 
 def transfer_a_busy_queue(patch: Patch) -> None:
-    """An owner transfers a queue only when it has nothing in flight."""
+    """Violates: an owner transfers a queue only when it has nothing in flight."""
 
     def holds(self: Ownership, queue: Queue, *, is_busy: bool) -> bool:
         del is_busy
@@ -47,42 +47,45 @@ def transfer_a_busy_queue(patch: Patch) -> None:
 
 
 def take_over_by_the_own_view(patch: Patch) -> None:
-    """A node takes over a queue only if a majority has lost contact with its owner."""
+    """Violates: a node takes over a queue only if a majority has lost contact with its owner."""
     patch.setattr(Ownership, "_may_replace", lambda self, owner: owner not in self._routes.reachable)
 
 
 def run_all_tasks_without_a_majority(patch: Patch) -> None:
-    """Without a majority a node runs only its own tasks."""
+    """Violates: without a majority a node runs only its own tasks."""
     patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.ALL)
 
 
 def run_no_task_without_a_majority(patch: Patch) -> None:
-    """Without a majority a node still runs its own tasks."""
+    """Violates: without a majority a node still runs its own tasks."""
     patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.NONE)
 
 
 def leave_the_tasks_of_the_other_voter(patch: Patch) -> None:
-    """The survivor of two voters runs all tasks."""
+    """Violates: the survivor of two voters runs all tasks."""
     patch.setattr(Ownership, "_without_majority", lambda self, queue, is_survivor: Permit.OWN)
 
 
 def ignore_the_stand_in(patch: Patch) -> None:
-    """An owner that returns waits for the tasks that another node has started without a majority."""
+    """Violates: an owner that returns waits for the tasks that another node has started without a majority."""
     patch.setattr(Ownership, "_has_stand_in", lambda self, name: False)
 
 
 def pin_no_task(patch: Patch) -> None:
-    """An opaque state pins (keeps) a durable call's operation id until a majority has the call's removal."""
+    """Violates: an opaque state pins (keeps) a durable call's operation id until a majority has the call's removal."""
     patch.setattr(TaskPins, "updated", lambda self, state, guard, pins, stamp: b"")
 
 
 def adopt_a_state_without_catching_up(patch: Patch) -> None:
-    """If another node dropped pinned operation ids, a node fetches their calls' removals before it starts any call."""
+    """Violates: a node catches up before it starts calls, if another node has dropped pinned operation ids.
+
+    It needs the removals of the calls that had those ids.
+    """
     patch.setattr(TaskPins, "_has_removals", lambda self, state, mark: True)
 
 
 def start_a_task_that_was_removed_meanwhile(patch: Patch) -> None:
-    """A task that has waited in a mailbox starts only if it is still open. Two mechanisms ensure that."""
+    """Violates: a task that has waited in a mailbox starts only if it is still open. Two mechanisms ensure that."""
     original = TaskPins.admission
 
     def admission(self: TaskPins, activation: Activation, guard: TaskGuard, pins: bytes) -> Admission:
@@ -94,12 +97,12 @@ def start_a_task_that_was_removed_meanwhile(patch: Patch) -> None:
 
 
 def trust_the_own_clock(patch: Patch) -> None:
-    """A call is due by the voters' median clock."""
+    """Violates: a call is due by the voters' median clock."""
     patch.setattr(VoterClock, "median_ms", lambda self, now_ns, wall_ms: wall_ms)
 
 
 def charge_all_tasks_with_a_lost_host(patch: Patch) -> None:
-    """A host's crash is blamed on a call only if it was the only call in flight, or the only suspected call."""
+    """Violates: a host's crash is blamed on a call only if it was the only call in flight, or the only suspect."""
 
     def failed(self: Dispatcher, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         del is_charged
@@ -111,7 +114,7 @@ def charge_all_tasks_with_a_lost_host(patch: Patch) -> None:
 
 
 def cancel_without_asking_the_owner(patch: Patch) -> None:
-    """A call that has started is not reported as cancelled."""
+    """Violates: a call that has started is not reported as cancelled."""
 
     def withhold(self: Dispatcher, key: EntryKey) -> bool:
         original(self, key)
@@ -122,7 +125,7 @@ def cancel_without_asking_the_owner(patch: Patch) -> None:
 
 
 def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
-    """A node that is asked to withhold a call does not start it when it arrives later."""
+    """Violates: a node that is asked to withhold a call does not start it when it arrives later."""
 
     def ask_all(self: CallCommands, request: str, done: Callable[[Sequence[ListedCall], int], None]) -> None:
         original(self, request, lambda rows, peers: done(rows, 0))  # so no node seems to lack the call
@@ -132,7 +135,7 @@ def withhold_only_the_calls_that_have_arrived(patch: Patch) -> None:
 
 
 def count_no_attempt(patch: Patch) -> None:
-    """Failed attempts count toward the retry policy."""
+    """Violates: failed attempts count toward the retry policy."""
 
     def decide(self: Dispatcher, run: _Run, failure: CallFailure, attempts: int, *, is_charged: bool) -> Retry | None:
         retry = original(self, run, failure, attempts, is_charged=is_charged)

@@ -33,7 +33,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, SeedStreams
 NODES_MIN: Final = 3
 NODES_MAX: Final = 6
 FAULTLESS_RUNS: Final = 0.05
-# A large mesh costs as much as ten others, so it is rare, and short.
+# A run of a large mesh costs as much as ten other runs, so such runs are rare and short.
 LARGE_RUNS: Final = 0.01
 LARGE_NODES: Final = (16, 32, 64)
 LARGE_NS_MAX: Final = 15 * SECOND_NS
@@ -48,11 +48,11 @@ NARROW_LINES: Final = 0.15
 
 
 def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | None = None) -> RunPlan:
-    """The parameters of one run.
+    """Draws the parameters of one run.
 
     Args:
-        seed: goes into the plan only; what is drawn comes from the streams.
-        streams: of this seed.
+        seed: only recorded in the plan; all random values come from `streams`.
+        streams: the seed's random streams.
         seconds: virtual length of the faulty phase.
         nodes: size of the mesh; drawn if None.
     """

@@ -42,9 +42,9 @@ class Mark(NamedTuple):
     """A coverage marker: a rare production branch that some seed must reach.
 
     Attributes:
-        owner: the class.
-        method: its method; looked up by its name, so that type checkers see when it is renamed.
-        when: given the object, its arguments and what it returned, whether the branch was taken.
+        owner: the class that has the method.
+        method: the method itself instead of its name, so that type checkers notice a rename.
+        when: returns whether the branch was taken, given the object, the arguments and the result.
     """
 
     owner: type

@@ -1,8 +1,8 @@
 """Benchmark of the simulator, `python -m simulations pace`: virtual seconds per second, and which code takes the time.
 
-Five busy nodes: six clients that pause for a tenth of a second, levels, turns that wait, lossy wires, checkpoints and
-trims as production has them, and no fault that would leave a node idle. Measured in processor time of this process, so
-that other processes of the machine do not count.
+The workload is five busy nodes: six clients with a think time of 0.1 s, consistency levels, turns that wait, a lossy
+network, and production settings for checkpoints and trims. There are no faults that would leave a node idle. Time is
+measured as this process's CPU time, so other processes on the machine do not affect it.
 """
 
 import cProfile
@@ -35,7 +35,7 @@ def plan() -> RunPlan:
 
 
 def measure(seed: int, seconds: float) -> tuple[float, int]:
-    """Virtual seconds per second of processor time, and the calls that were made meanwhile."""
+    """Returns the virtual seconds per CPU second, and the number of calls that were made meanwhile."""
     run = _warmed_up(seed)
     calls = len(run.history.calls)
     gc.collect()

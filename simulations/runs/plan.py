@@ -21,14 +21,14 @@ class PathShape:
 
     Attributes:
         delay_ns_min: shortest delay.
-        delay_ns_max: longest delay, but for the tail.
+        delay_ns_max: longest delay, except for packets in the tail.
         tail: probability of a delay up to `tail_ns_max` instead.
-        tail_ns_max: longest delay of all.
+        tail_ns_max: longest delay of packets in the tail.
         loss: probability that a packet is lost.
-        duplication: probability that it comes twice.
+        duplication: probability that it is delivered twice.
         reordering: probability that it is held back for up to ten times the longest delay.
         corruption: probability that one of its bits is flipped.
-        bytes_per_s: what the line carries; 0 for any amount.
+        bytes_per_s: the path's bandwidth; 0 for unlimited.
     """
 
     delay_ns_min: int = MILLISECOND_NS // 2
@@ -114,7 +114,7 @@ class WorkloadPlan:
     """What the clients do. Weights are relative.
 
     Attributes:
-        clients: how many, each with one call at a time.
+        clients: number of clients. Each makes one call at a time.
         think_ns_mean: mean pause between two calls of a client.
         keys: number of keys of each type. Fewer keys mean more contention.
         elements: number of set elements in addition to the fixed elements.
@@ -127,7 +127,7 @@ class WorkloadPlan:
         handler_ns_max: how long a handler may wait.
         padding: characters added to elements and values, for large states.
         overload_clients: number of extra clients that call almost without pause for `overload_ns`.
-        overload_ns: how long they stay.
+        overload_ns: how long the extra clients run.
         up_counter, read: weights of the counters that only grow, and of reading them.
         brief: weight of sets whose updates do not wait for the disk.
         expiring: weight of sets whose updates have a TTL.
@@ -162,7 +162,7 @@ class ActorPlan:
     """What the clients of actors do.
 
     Attributes:
-        clients: how many, each with one call at a time.
+        clients: number of clients. Each makes one call at a time.
         think_ns_mean: mean pause between two calls of a client.
         stickiness: probability that a client stays with the node of its last call.
         ledgers: number of actors of each kind. Fewer actors mean more contention.
@@ -218,14 +218,14 @@ class StatePlan:
     """What the clients of the `State` service do. Weights are relative.
 
     Attributes:
-        clients: how many, each with one call at a time.
+        clients: number of clients. Each makes one call at a time.
         think_ns_mean: mean pause between two calls of a client.
         stickiness: probability that a client stays with the node of its last call.
         keys: number of keys of each kind. Fewer keys mean more contention.
         write: weight of adding to sets that only grow, mostly at a level.
-        read: weight of reading these, mostly at a level.
-        survey: weight of listing these, mostly at a level.
-        by_actor: probability that these are read by an action of their actors, and that sets are deleted as actors.
+        read: weight of reading those sets, mostly at a level.
+        survey: weight of listing those sets, mostly at a level.
+        by_actor: probability that a set is read through an action of its actor, or deleted by deleting its actor.
         drop: weight of adding to sets that are deleted now and then, and of deleting them.
         follow: weight of reading a set with the last reply's session token, usually on another node.
         batch: weight of changing several keys in one event.
@@ -237,7 +237,7 @@ class StatePlan:
         away: probability, for each message, that a reader's connection breaks.
         away_ns_max: the longest time until it reconnects.
         slow_ns_max: how long a reader may take for an event.
-        interval_ms: of the watches.
+        interval_ms: the interval at which watches coalesce changes.
     """
 
     clients: int = 1
@@ -267,7 +267,7 @@ class FlowPlan:
     """Parameters of the workflow workload: actors that call other actors, and subscribers to their broadcasts.
 
     Attributes:
-        clients: how many, each with one errand at a time.
+        clients: number of clients. Each runs one errand (a call that starts a workflow) at a time.
         think_ns_mean: mean pause between two errands of a client.
         stickiness: probability that a client stays with the node of its last errand.
         effects_max: the most side effects that one turn requests.
@@ -294,7 +294,7 @@ class JobPlan:
     """Parameters of the job workload.
 
     Attributes:
-        clients: how many, each with one submission at a time.
+        clients: number of clients. Each submits one job at a time.
         think_ns_mean: mean pause between two jobs of a client.
         stickiness: probability that a client stays with its node.
         job_ns_max: how long a job may take.
@@ -317,10 +317,10 @@ class MessagePlan:
     """The workloads of `simulations.messages`.
 
     Attributes:
-        clients: how many, each with one message at a time.
+        clients: number of clients. Each publishes one message at a time.
         think_ns_mean: mean pause between two messages of a client.
         stickiness: probability that a client stays with its node.
-        rejections: how often a message is rejected on each node, if it is at all.
+        rejections: how often each node rejects a message that is selected for rejection.
         parts: which workloads run: "listeners", "outbox", "subscriptions", "schedules".
         backlog_max: the limit of each backlog, in runs with subscriptions.
         has_stuck_reader: one reader of the shared group never acknowledges.
@@ -341,7 +341,7 @@ class BlackBoxPlan:
 
     Attributes:
         promises: names of the guarantees to check. Each has its own clients.
-        clients: how many of each kind; they do not wait for one answer before the next call.
+        clients: number of clients of each kind. They do not wait for a reply before the next call.
         think_ns_mean: mean pause between the beginnings of two calls of a client.
         stickiness: probability that a call goes to the node of the last one.
         targets: number of actors and sets in use at a time. Fewer targets mean more contention.
@@ -385,26 +385,26 @@ class RunPlan:
     """All parameters of one run.
 
     Attributes:
-        seed: what they were drawn from.
+        seed: the seed that the parameters were drawn from.
         nodes: size of the mesh.
-        faulty_ns: length of the first phase.
+        faulty_ns: length of the faulty phase.
         settle_ns: the time after healing within which the mesh must recover.
-        datagrams: paths of the membership protocol.
-        segments: paths of the links, whose streams lose nothing and only wait.
+        datagrams: the network behaviour for the membership protocol.
+        segments: the network behaviour for links. They are TCP streams, so a lost packet only causes a delay.
         payload_loss: if set, replication messages are lost, duplicated and reordered above the links. The protocol must
             tolerate this, although links are ordered streams.
         hostless: number of nodes, the last in the list, that have no actor host and forward their calls.
-        replication: options of the replicas; chunks, checkpoints, indexes and intervals are small in many runs, so that
-            what is rare in production happens.
-        links: options of the links; small windows and queues in many runs, so that senders are stopped and refused.
+        replication: options of the replicas. Chunks, checkpoints, indexes and intervals are small in many runs, so that
+            code paths that are rare in production run often.
+        links: options of the links. Windows and queues are small in many runs, so that senders are paused or refused.
         mailbox_max: calls that may wait for one actor.
         window_max: turns of one actor that may be in flight.
-        hostile: what one peer does wrong on purpose; None for nothing.
+        hostile: the deliberate misbehaviour of one peer; None for none.
         stays_down: one node stays down after the heal, until all others have noticed.
         state: clients of the service `State`, and readers of watches; None for none.
         actors: actors with one activation and their clients; None for none.
         tasks: durable calls whose handlers are not idempotent; None for none.
-        flows: workflows of actors, and channels; None for none.
+        flows: workflows of actors, and topics; None for none.
         messages: durable messages; None for none.
         jobs: the job workload; None for none.
         blackbox: clients that observe only the mesh's replies; None for none.
@@ -447,7 +447,7 @@ class RunPlan:
         )
 
     def describe(self) -> str:
-        """One line for each group of parameters, only what is on."""
+        """Returns one line for each group of parameters, without the parameters that are off."""
         lines = [f"seed {self.seed}: {self.nodes} nodes, {self.faulty_ns / SECOND_NS:g} s of faults"]
         for name in _GROUPS:
             part = getattr(self, name)

@@ -19,8 +19,8 @@ class SeedProgress:
     """Shows progress while it is open.
 
     Args:
-        total: seeds to run now.
-        clock_s: real time.
+        total: the number of seeds to run.
+        clock_s: returns the real time in seconds.
     """
 
     def __init__(self, total: int, *, clock_s: Callable[[], float] = time.monotonic) -> None:
@@ -51,7 +51,7 @@ class SeedProgress:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Takes the bar away, whatever happened."""
+        """Removes the bar."""
         if self._bar is not None:
             self._bar.stop()
 

@@ -28,7 +28,7 @@ class RangeOptions:
     """How a range is run.
 
     Attributes:
-        jobs: how many processes.
+        jobs: the number of worker processes.
         orders: the extra work for each seed.
         until_failure: start no more seeds after one has failed.
         budget_s: start no more seeds after this many real seconds; None for no limit.
@@ -57,7 +57,7 @@ def run_range(
         how: the options of the range.
         runner: see `Runner`.
         kept: the file with earlier results, to which new results are added.
-        clock_s: real time.
+        clock_s: returns the real time in seconds.
 
     Returns:
         The report on everything done, and whether it was interrupted.

@@ -119,7 +119,7 @@ def readme_row(record: Mapping[str, Any]) -> str:
 
 
 def in_readme(text: str, record: Mapping[str, Any]) -> str:
-    """The README with its row replaced, or put in."""
+    """Returns the README's text with the record's row replaced or inserted."""
     row = readme_row(record)
     if README_LINK in text:
         pattern = rf"^\|.*{re.escape(README_LINK)}.*$"
@@ -161,7 +161,7 @@ def record_command(
 ) -> None:
     """Runs a large range, in pieces if need be, and writes tests/simulation/record.json and the README's row.
 
-    `make reference` writes the page of it.
+    `make reference` generates the record's reference page.
 
     Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 wrong usage, 3 seeds are missing (nothing written).
     """

@@ -17,10 +17,10 @@ HOUR_NS: Final = 3600 * SECOND_NS
 
 
 class Report:
-    """Adds up results, in whatever order they come.
+    """Adds up results, which may arrive in any order.
 
     Attributes:
-        failed: the seeds that broke a promise.
+        failed: the seeds that violated a guarantee.
     """
 
     def __init__(self, options: RunOptions) -> None:
@@ -28,7 +28,7 @@ class Report:
         self._options = options
         self._hashes: dict[int, str] = {}
         self._virtual_ns = 0
-        # A fault that never happened is shown too.
+        # Start at 0, so that the report also lists the faults that never happened.
         self._faults: Counter[str] = Counter(dict.fromkeys(FAULT_KINDS, 0))
         self._reached: Counter[str] = Counter(dict.fromkeys(MARKS, 0))
         self._outcomes: Counter[str] = Counter()
@@ -54,7 +54,7 @@ class Report:
 
     @property
     def never_happened(self) -> list[str]:
-        """Faults that no seed met."""
+        """The kinds of fault that occurred in no run."""
         return [kind for kind in FAULT_KINDS if not self._faults[kind]]
 
     @property
@@ -78,7 +78,7 @@ class Report:
             self._converged_ns.append(result.converged_ns)
 
     def trace_hash(self) -> str:
-        """One hash of all runs, whatever the order in which they ended."""
+        """Returns one hash of all runs, which does not depend on the order in which they ended."""
         text = "\n".join(f"{seed} {self._hashes[seed]}" for seed in sorted(self._hashes))
         return hashlib.blake2b(text.encode(), digest_size=16).hexdigest()
 

@@ -32,14 +32,14 @@ def replay_command(seed: int, options: RunOptions) -> str:
 
 
 def trace_path(folder: Path, seed: int) -> Path:
-    """Where the trace of a seed goes."""
+    """Returns the path of a seed's trace file."""
     return folder / f"seed-{seed}.jsonl"
 
 
 def write_trace(folder: Path, plan: RunPlan, result: RunResult, *, replay: str) -> Path | None:
-    """Runs a plan again and writes what happens; None if the folder is full.
+    """Reruns a plan and writes its trace. Returns the file's path, or None if the folder has too many traces.
 
-    Observing a run does not change it, so nothing has to be kept while the outcome is not known.
+    Observing a run does not change it, so the first run need not record anything in case it fails.
     """
     if len(list(folder.glob("seed-*.jsonl"))) >= TRACES_MAX:
         return None

@@ -1,8 +1,8 @@
 """File of results of finished seeds, so that a range can be run in pieces, and on several machines.
 
-JSON lines: the first is about the code and the options, every other is one `RunResult`. A line is written as soon as
-its run has ended. A seed whose line was cut short by a kill is run again. A file that was made by other code, or with
-other options, is refused.
+The format is JSON lines. The first line identifies the code and the options, and every other line is one `RunResult`,
+written as soon as its run has ended. A seed whose line was truncated by a kill is run again. A file that was written by
+other code, or with other options, is refused.
 """
 
 import hashlib
@@ -30,10 +30,10 @@ class Origin:
     """The code and options that produced a set of results.
 
     Attributes:
-        commit: of the working copy; empty outside of one.
-        sources: digest of all code that decides what a seed does; commits that change other files share it.
-        is_clean: whether that code is what was committed.
-        options: of the runs.
+        commit: the working copy's commit; empty outside a Git repository.
+        sources: a digest of all code that affects a run. Commits that change only other files have the same digest.
+        is_clean: whether that code has no uncommitted changes.
+        options: the options of the runs.
     """
 
     commit: str
@@ -58,14 +58,14 @@ class ResultFile:
     """A results file that is being written.
 
     Attributes:
-        done: what it holds, by seed.
+        done: the results in the file, by seed.
     """
 
     def __init__(self, path: Path, expected: Origin) -> None:
-        """Opens a file, or begins one.
+        """Opens a results file, or creates it.
 
         Raises:
-            ResultsError: it is no such file, or its results are of other code or other options.
+            ResultsError: the file is not a results file, or its results come from other code or options.
         """
         self.done: dict[int, RunResult] = {}
         self._path = path
@@ -78,7 +78,7 @@ class ResultFile:
             path.write_text(json.dumps(asdict(expected)) + "\n", encoding="utf-8")
 
     def add(self, result: RunResult) -> None:
-        """Keeps a result."""
+        """Appends a result to the file."""
         self.done[result.seed] = result
         with self._path.open("a", encoding="utf-8") as file:
             # `asdict` would corrupt the Counter fields.
@@ -104,10 +104,10 @@ def read_results(path: Path) -> tuple[Origin, list[RunResult]]:
 
 
 def merge(paths: Iterable[Path]) -> tuple[Origin, list[RunResult]]:
-    """The results of several files of the same code and options, each seed once.
+    """Merges the results of several files of the same code and options, with each seed once.
 
     Raises:
-        ResultsError: they are of different code or options, or there is none.
+        ResultsError: the files come from different code or options, or no file was given.
     """
     first: Origin | None = None
     merged: dict[int, RunResult] = {}

@@ -65,9 +65,9 @@ class RunOptions:
     Attributes:
         seconds: virtual length of the faulty phase.
         nodes: size of the mesh; None draws it.
-        actors: with actors that have one activation, and their clients.
-        promises: names of promises that black-box clients check, with commas between them, or `all`; empty for those
-            that every run checks. See `blackbox.promises`.
+        actors: whether to add single-activation actors and their clients.
+        promises: comma-separated names of the guarantees that black-box clients check, or `all`; empty for the
+            defaults. See `blackbox.promises`.
     """
 
     seconds: float = 115.0
@@ -88,16 +88,16 @@ class RunResult:
     """The result of one run.
 
     Attributes:
-        seed: which run.
-        failures: broken promises; empty if all were kept.
-        trace_hash: of everything that crossed a boundary of a core.
+        seed: the run's seed.
+        failures: the violated guarantees; empty if all held.
+        trace_hash: the hash of all inputs and outputs of the cores.
         virtual_ns: length of the run.
         events: number of scheduler events.
         faults: counts by kind.
         outcomes: counts of calls by outcome.
         reports: what the cores reported, by kind.
         reached: how often each marker was hit; see `marks`.
-        converged_ns: time from the heal to lasting convergence; None if it never came.
+        converged_ns: time from the heal to lasting convergence; None if the mesh did not converge.
         is_repeated: whether it was run again in another process, see `rerun`.
     """
 
@@ -380,7 +380,7 @@ class Run:
                 yield f"{name} knows of nothing that {sorted(unknown)} offer"
 
     def close(self) -> None:
-        """Ends all processes; nothing of them runs any more, not even when their memory is freed."""
+        """Kills all processes, so that none of their code runs later, not even during garbage collection."""
         for reader in self.readers:
             reader.close()
         for work in self.workloads:
@@ -440,15 +440,15 @@ def simulate(seed: int, options: RunOptions | None = None, *, observer: Observer
     """Runs one seed.
 
     Args:
-        seed: decides everything.
-        options: what does not come from the seed.
-        observer: gets everything that happens.
+        seed: the seed of all random choices.
+        options: the options that are not drawn from the seed.
+        observer: called with every trace event.
     """
     return execute(plan_of(seed, options), observer=observer)
 
 
 def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
-    """The parameters of a run."""
+    """Returns the plan that a seed and the options determine."""
     options = options or RunOptions()
     streams = SeedStreams(seed)
     plan = draw_plan(seed, streams, seconds=options.seconds, nodes=options.nodes)

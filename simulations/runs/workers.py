@@ -1,6 +1,6 @@
 """Spreads seeds over worker processes. The results do not depend on the number of processes.
 
-A module of its own, since a spawned process must be able to import its function by name.
+This is a separate module because a spawned process must be able to import its function by name.
 """
 
 import multiprocessing
@@ -45,9 +45,9 @@ def run_seeds(
     Closing the iterator also waits for them.
 
     Args:
-        seeds: in the order in which they begin; may be endless.
-        options: of all runs.
-        jobs: how many processes.
+        seeds: the seeds in the order in which they start; may be endless.
+        options: the options of all runs.
+        jobs: the number of worker processes.
         orders: the extra work for each seed.
         may_begin: called before each seed. If it returns False, only the running seeds finish.
     """
@@ -105,6 +105,6 @@ def cores() -> int:
 
 def _prepare() -> None:
     """Prepares a worker process for many runs."""
-    # The parent ends the children; an interrupt of their own would only print tracebacks.
+    # The parent ends the children. If they handled the interrupt too, they would only print tracebacks.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     collect_rarely()

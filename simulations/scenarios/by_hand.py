@@ -1,4 +1,4 @@
-"""Replicas wired by hand: the scenario says which payload is delivered where, and when."""
+"""Replicas wired by hand: the scenario decides which payload is delivered where, and when."""
 
 import random
 
@@ -22,8 +22,8 @@ class Hand:
     Disk writes complete at once. Time advances only in `ask`, or if a scenario moves the wall clock.
 
     Args:
-        names: of the replicas.
-        options: of all of them.
+        names: the names of the replicas.
+        options: the options of all replicas.
     """
 
     def __init__(self, *names: str, options: ReplicationOptions | None = None) -> None:
@@ -51,7 +51,7 @@ class Hand:
     def update(
         self, name: str, key: str, type_name: str, operation: str, *arguments: PlainValue, ttl_ms: int | None = None
     ) -> None:
-        """One update at one replica; its pushes wait for delivery."""
+        """Applies one update at one replica. Its pushes are queued until `deliver`."""
         update = Update(EntryKey(SYSTEM, key, type_name), [Operation(operation, arguments)], ttl_ms=ttl_ms)
         self.replicas[name].apply(update, wall_ms=self.wall_ms)
         self._flush(name)
@@ -61,7 +61,7 @@ class Hand:
         return len(self._waiting.get((source, destination), ()))
 
     def deliver(self, source: str, destination: str, count: int | None = None) -> None:
-        """Delivers the oldest payloads on a path, all that are there now by default."""
+        """Delivers the oldest `count` payloads on a path; by default all that are queued now."""
         payloads = self._waiting.get((source, destination), [])
         taken = payloads[:count]
         del payloads[: len(taken)]
@@ -95,12 +95,12 @@ class Hand:
             replica._repairer.trimmed(shard)
 
     def value(self, name: str, key: str, type_name: str) -> PlainValue:
-        """What an entry reads as; None without state."""
+        """Returns an entry's value at a replica, or None if the entry does not exist."""
         view = self.replicas[name].read(EntryKey(SYSTEM, key, type_name))
         return None if view is None else view.value()
 
     def settle(self) -> None:
-        """Repairs every pair, both ways, until nothing travels any more."""
+        """Repairs every pair of replicas in both directions, until no payload is in flight."""
         for name in self.replicas:
             for peer in self.replicas:
                 if name != peer:

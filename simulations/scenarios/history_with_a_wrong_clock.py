@@ -13,7 +13,7 @@ YEAR_NS: Final = 365 * 86_400 * SECOND_NS
 
 
 def run() -> list[str]:
-    """Returns what went wrong."""
+    """Runs the scenario and returns its violations."""
     return [*_with_clock(YEAR_NS, before=20), *_with_clock(-YEAR_NS, before=0)]
 
 

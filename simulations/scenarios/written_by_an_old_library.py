@@ -1,9 +1,9 @@
 """Two nodes whose text library is pycrdt 0.12 or 0.13 write one text in turn; later all nodes have a newer one.
 
-A writer merges its updates when it has made 32, and those releases put its blocks into the merged update twice. When
-such an update was refused, no other node read the text any more, and the writer did not start again.
+A writer merges its updates after it has made 32, and those releases put its blocks into the merged update twice. When
+such an update was refused, no other node could read the text, and the writer could not restart.
 
-One process has one release of the library, so `as_released` stands in for the old one.
+A process can load only one release of the library, so `as_released` imitates the old release.
 """
 
 import asyncio

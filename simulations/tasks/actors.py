@@ -42,7 +42,7 @@ def address_of(target: str) -> ActorAddress:
 
 
 def call_id_of(task: Task) -> str:
-    """Returns the id by which a task is cancelled; empty if it is not."""
+    """Returns the call id with which a task is cancelled; empty for a task that is never cancelled."""
     return "" if task.cancel_ms is None else f"task-{task.number}"
 
 

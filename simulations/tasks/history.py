@@ -1,4 +1,4 @@
-"""What happened to the durable calls of one run, and when each node was in trouble."""
+"""The history of one run's durable calls, and the periods in which each node had a problem."""
 
 from dataclasses import dataclass, field
 
@@ -10,15 +10,15 @@ class Task:
     """One durable call.
 
     Attributes:
-        number: its argument, which identifies it.
+        number: the call's argument, which identifies it.
         node: where it was submitted.
         target: the name of its actor.
         is_relayed: a stateless actor requests it as an outbox call; otherwise a client sends it.
-        delay_ms: until it is due.
+        delay_ms: the delay until it is due.
         work_ms: how long its handler takes.
-        failing: its handler raises in so many attempts.
+        failing: the number of initial attempts in which its handler raises.
         is_poison: its handler kills its host.
-        cancel_ms: so long after the acknowledgement a client cancels it; None for never.
+        cancel_ms: the time from the acknowledgement until a client cancels it; None for never.
         cancelled_ns: when a cancellation returned True; None if none did.
     """
 
@@ -68,7 +68,7 @@ class Troubles:
         self._spans: dict[str, list[list[int]]] = {}
 
     def add(self, node: str, first_ns: int, last_ns: int) -> None:
-        """Records a trouble during this time."""
+        """Records that a node had the problem during an interval."""
         spans = self._spans.setdefault(node, [])
         if spans and first_ns <= spans[-1][1]:
             spans[-1][1] = max(spans[-1][1], last_ns)
@@ -76,15 +76,15 @@ class Troubles:
             spans.append([first_ns, last_ns])
 
     def during(self, node: str, first_ns: int, last_ns: int) -> bool:
-        """Whether the node had the trouble at some moment of this time."""
+        """Whether the node had the problem at any time in the interval."""
         return any(begin <= last_ns and first_ns <= end for begin, end in self._spans.get(node, ()))
 
     def throughout(self, node: str, first_ns: int, last_ns: int) -> bool:
-        """Whether the node had the trouble during all of this time."""
+        """Whether the node had the problem throughout the interval."""
         return any(begin <= first_ns and last_ns <= end for begin, end in self._spans.get(node, ()))
 
     def anywhere(self, first_ns: int, last_ns: int) -> bool:
-        """Whether any node had the trouble at some moment of this time."""
+        """Whether any node had the problem at any time in the interval."""
         return any(self.during(node, first_ns, last_ns) for node in self._spans)
 
 
@@ -93,12 +93,12 @@ class TaskHistory:
     """Everything that the checkers of durable calls need.
 
     Attributes:
-        failed: a node was down, read-only or without its lease, had lost its host, or was taken for dead.
-        isolated: it was running, and had links to fewer than a majority of three or more voters.
-        unlinked: it lacked a link to a running node.
-        hostless: it had no host.
-        voters_min: the shortest voter list with several voters that any node has had.
-        has_good_links: links and disks neither lose nor delay anything by chance.
+        failed: when a node was down, read-only or without its lease, had lost its host, or was considered dead.
+        isolated: when a node was running, but had links to less than a majority of three or more voters.
+        unlinked: when a node lacked a link to a running node.
+        hostless: when a node had no host.
+        voters_min: the size of the shortest voter list with several voters that any node has had.
+        has_good_links: whether links and disks have no random losses or delays.
     """
 
     tasks: list[Task] = field(default_factory=list)

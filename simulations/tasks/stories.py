@@ -1,6 +1,6 @@
 """Directed runs for the rules of durable calls, whose situations random faults seldom produce.
 
-Each takes a seed and returns the broken promises, by the checks of the random runs and by its own expectation.
+Each takes a seed, and returns the violations that the checkers of random runs and its own checks find.
 """
 
 import contextlib
@@ -60,7 +60,7 @@ class Story:
             self.advance(step)
 
     def verdict(self, *once: Task) -> list[str]:
-        """Returns the broken promises; each of these calls must have run exactly once."""
+        """Returns the violations. Each call in `once` must have run exactly once."""
         wrong = [f"call {task.number} ran on {[run.node for run in task.runs]}" for task in once if len(task.runs) != 1]
         return [*self.cluster.breakages, *self.work.verdict(was_peaceful=False), *wrong]
 
@@ -138,7 +138,7 @@ def owner_is_isolated(seed: int) -> list[str]:
 
 
 def one_of_two_returns(seed: int) -> list[str]:
-    """The survivor of two voters runs the other's calls. The owner returns while a long one of them runs."""
+    """The survivor of two voters runs the other's calls. The owner returns while a long call is running."""
     with _story(seed, nodes=2) as story:
         task = story.submit(story.owner, delay_ms=2_000, work_ms=10_000)
         story.advance(1)
@@ -238,7 +238,7 @@ def call_is_cancelled_in_transit(seed: int) -> list[str]:
 
 
 def call_fails_twice(seed: int) -> list[str]:
-    """A handler raises in two attempts of three, and another in all."""
+    """One handler raises in two of its three attempts, and another handler raises in all attempts."""
     with _story(seed) as story:
         tasks = [story.submit(story.others[0], failing=failing) for failing in (2, 9)]
         story.advance(3)

@@ -125,7 +125,7 @@ class TaskWork(Workload):
         self._is_stopped = True
 
     def unwell(self) -> list[str]:
-        """Returns the first call that is still to come."""
+        """Reports an unanswered request, or the first acknowledged call that has not taken effect yet."""
         if any(caller.open for caller in self._callers.values()):
             return ["a request about a durable call is not answered"]
         return [
@@ -133,12 +133,12 @@ class TaskWork(Workload):
         ]
 
     def verdict(self, *, was_peaceful: bool) -> list[str]:
-        """Returns the broken promises."""
+        """Returns the violated guarantees."""
         del was_peaceful
         return check_tasks(self._owed(), self._history, self._finals())
 
     def counted(self) -> Mapping[str, int]:
-        """Returns what happened, for the report."""
+        """Returns event counts for the report."""
         tasks = self.book.tasks
         return {
             "task.succeeded": sum(task.has_succeeded for task in tasks),
@@ -268,7 +268,7 @@ class TaskWork(Workload):
     def _owed(self) -> TaskHistory:
         for number in self._put_off:
             task = self.book.tasks[number]
-            # A delayed call may have had an attempt before the clocks were corrected. Then it waits for its time again.
+            # A delayed call that had an attempt before the clocks were corrected must wait for its due time again.
             if task.outcome is Outcome.OK and (task.delay_ms or not task.runs):
                 task.outcome = Outcome.UNKNOWN
         return self.book

@@ -34,7 +34,7 @@ class MachineClock:
         return self._own_ns + elapsed_ns
 
     def wall_ms(self) -> int:
-        """Milliseconds since 1970, as this machine believes."""
+        """Returns Unix milliseconds by this machine's wall clock."""
         if self._frozen_ms is not None:
             return self._frozen_ms
         return WALL_BASE_MS + self._offset_ms + self.monotonic_ns() // MILLISECOND_NS
@@ -67,7 +67,7 @@ class MachineClock:
         self._frozen_ms = self.wall_ms()
 
     def set_right(self) -> None:
-        """Ends drift and freeze, and takes jumps back, as a time service does."""
+        """Ends drift and freeze, and undoes jumps, as a time service does."""
         self.latest_ms()
         self.drift(0)
         self._offset_ms = 0

@@ -313,7 +313,7 @@ class Cluster:
         return self._machines[name].disk
 
     def fill_disk(self, name: str, duration_ns: int) -> bool:
-        """Lets every write of a node fail for a while."""
+        """Makes every disk write of a node fail for a while."""
         disk = self._machines[name].disk
         if disk.is_full:
             return False
@@ -328,12 +328,12 @@ class Cluster:
         return True
 
     def drift_clock(self, name: str, ppm: int) -> bool:
-        """Lets a machine's clocks run fast, or slow if negative."""
+        """Makes a machine's clocks run fast, or slow if `ppm` is negative."""
         self._machines[name].clock.drift(ppm)
         return True
 
     def freeze_clock(self, name: str) -> bool:
-        """Lets a machine's wall clock stand still."""
+        """Freezes a machine's wall clock."""
         self._machines[name].clock.freeze()
         return True
 

@@ -84,7 +84,7 @@ class FaultTarget(Protocol):
         ...
 
     def fill_disk(self, name: str, duration_ns: int) -> bool:
-        """Lets every write of a node fail for a while."""
+        """Makes every disk write of a node fail for a while."""
         ...
 
     def jump_clock(self, name: str, delta_ms: int) -> bool:
@@ -92,11 +92,11 @@ class FaultTarget(Protocol):
         ...
 
     def drift_clock(self, name: str, ppm: int) -> bool:
-        """Lets a machine's clocks run fast, or slow if negative."""
+        """Makes a machine's clocks run fast, or slow if `ppm` is negative."""
         ...
 
     def freeze_clock(self, name: str) -> bool:
-        """Lets a machine's wall clock stand still."""
+        """Freezes a machine's wall clock."""
         ...
 
     def reset_link(self, rng: random.Random) -> bool:
@@ -120,7 +120,7 @@ class FaultInjector:
     """Carries out a plan's faults.
 
     Attributes:
-        armed: nodes whose next write is followed by a crash, and whether their disk goes too.
+        armed: the nodes that will crash after their next write, each with whether it also loses its disk.
     """
 
     def __init__(

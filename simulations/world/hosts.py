@@ -80,7 +80,7 @@ def perform(state: LiveState, operation: Operation) -> None:
 
 
 def system_of(name: str, actors: Mapping[str, str]) -> System:
-    """The declaration of the actors: name to data type."""
+    """Returns a system with these actors. `actors` maps each name to its data type."""
     system = System(name)
     for type_name, names in groupby(actors, actors.__getitem__):
         system.actor(*names, state=type_name)(Handler)
@@ -98,7 +98,7 @@ class Pipe:
         self._messages: asyncio.Queue[bytes | None] = asyncio.Queue()
 
     def put(self, data: bytes | None) -> None:
-        """Sends a message; None is the end."""
+        """Sends a message, or ends the stream if `data` is None."""
         due_ns = self._scheduler.now_ns + self._rng.randint(0, STREAM_NS_MAX)
         self._arrival_ns = max(due_ns, self._arrival_ns)
         self._scheduler.at(self._arrival_ns, partial(self._reader.call_soon, self._messages.put_nowait, data))
@@ -137,7 +137,7 @@ class _NodeEnd:
 
 
 class _HostEnd:
-    """The SDK's side of the stream, which also acts as its channel."""
+    """The SDK's side of the stream, which also replaces its gRPC channel."""
 
     def __init__(self, requests: Pipe, responses: Pipe) -> None:
         self._requests = requests
@@ -221,12 +221,12 @@ class HostProcess:
         self._responses = Pipe(scheduler, rng, loop)
 
     def start(self) -> None:
-        """Connects; the session lasts as long as both processes."""
+        """Connects the host to the node. The session lasts until either process ends."""
         self._node_loop.call_soon(self._accept)
         self.loop.call_soon(self._connect)
 
     def crash(self) -> None:
-        """The host's process is gone; the node's kernel closes the stream."""
+        """Kills the host's process and closes its stream, as the operating system would."""
         self.loop.kill()
         self._requests.put(None)
 

@@ -90,9 +90,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     """The event loop of one simulated process.
 
     Args:
-        name: of the process, for messages.
-        scheduler: virtual time.
-        clock: of the machine.
+        name: the process's name, for error messages.
+        scheduler: provides virtual time.
+        clock: the machine's clocks.
         rng: draws wake-up delays.
         failed: called for an uncaught exception, which fails the run.
         wires: the network, or None for a process that makes no connections.
@@ -165,7 +165,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     # --- asyncio's interface
 
     def time(self) -> float:
-        """Monotonic seconds of the machine."""
+        """Returns the machine's monotonic time in seconds."""
         return self._clock.monotonic_ns() / SECOND_NS
 
     def call_soon(  # type: ignore[override]  # typeshed ties the arguments to the callback
@@ -185,13 +185,13 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     def call_later(  # type: ignore[override]
         self, delay: float, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.TimerHandle:
-        """Runs a callback after some seconds of the machine."""
+        """Runs a callback after `delay` seconds by the machine's clock."""
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
     def call_at(  # type: ignore[override]
         self, when: float, callback: Callable[..., Any], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.TimerHandle:
-        """Runs a callback at an instant of `time`."""
+        """Runs a callback when `time()` reaches `when`."""
         timer = Due(callback, args, context, when)
         self._schedule(timer)
         return timer
@@ -241,11 +241,11 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return done
 
     async def getaddrinfo(self, host: Any, port: Any, **_: Any) -> list[Any]:
-        """Every machine has one address: its name."""
+        """Resolves a host name to itself, because a simulated machine's name is its address."""
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, port))]
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        """Dials another process; a machine has one port for links. The socket is only a name for the connection."""
+        """Connects to another machine, ignoring the port. The socket only identifies the connection."""
         assert self._wires is not None
         self._connected[sock] = await self._wires.connect(self, address[0])
 
@@ -264,7 +264,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         host: str,
         port: int,
     ) -> Any:
-        """Listens."""
+        """Listens for connections on the simulated network."""
         assert self._wires is not None
         return self._wires.listen(self, protocol_factory, host, port)
 

@@ -31,11 +31,11 @@ class Machine:
     Attributes:
         name: the node's name.
         endpoint: its gossip endpoint.
-        clock: monotonic and wall.
+        clock: its monotonic and wall clocks.
         disk: the current disk.
         starts: how often a process was started.
         backed_up_ns: when the backup that `restore` uses was started.
-        damage: what was done to the disk since the last good start; empty for nothing.
+        damage: the damage to the disk since the last successful start; empty for none.
     """
 
     def __init__(
@@ -73,11 +73,11 @@ class Machine:
         return self._seeds.stream("node", self.name, self._number, self.starts)
 
     def move(self) -> None:
-        """Gets another address."""
+        """Gives the machine another address."""
         self._moves += 1
 
     def wipe(self) -> None:
-        """Gets a new disk."""
+        """Replaces the disk with an empty disk."""
         self.disk = self._new_disk(self.disk.shape)
         self.damage = ""
 

@@ -53,11 +53,11 @@ class Neighbourhood(Protocol):
         ...
 
     def candidates(self, name: str) -> list[str]:
-        """Names of the nodes that discovery finds now, seen from a node."""
+        """Returns the names of the nodes that this node's discovery finds now."""
         ...
 
     def reported(self, name: str, kind: str, detail: str) -> None:
-        """A core reports something that an operator should see."""
+        """Called when a core reports something that an operator should see."""
         ...
 
 
@@ -65,11 +65,11 @@ class SimulatedGossip:
     """The membership of one node process.
 
     Args:
-        name: of the node.
+        name: the node's name.
         world: the environment that all nodes share.
-        loop: of the node's process.
-        clock: of the machine.
-        rng: of this run.
+        loop: the event loop of the node's process.
+        clock: the machine's clocks.
+        rng: the random stream of the node's process.
         tag: the tag that the node advertises.
         changed: called when the member table has changed.
     """
@@ -110,7 +110,7 @@ class SimulatedGossip:
         self._settle()
 
     def crash(self) -> None:
-        """The process is gone."""
+        """Closes the gossip port and its streams, because the process has ended."""
         self._world.network.attach(self.name, None)
         self._world.streams.detach(self)
 
@@ -153,7 +153,7 @@ class SimulatedGossip:
         self._settle()
 
     def stream_accept(self, source: str) -> StreamId | None:
-        """Takes a connection to the gossip port."""
+        """Accepts a connection to the gossip port. Returns None to refuse it, if the process is paused."""
         if self._loop.is_stopped:
             return None
         stream = self.swim.accept_stream(self._world.endpoint_of(source), now_ns=self._clock.monotonic_ns())
@@ -161,7 +161,7 @@ class SimulatedGossip:
         return stream
 
     def stream_data(self, stream: StreamId, data: bytes) -> None:
-        """Takes bytes of a gossip stream."""
+        """Receives bytes of a gossip stream."""
         self._loop.call_soon(self._stream_data, stream, data)
 
     def _stream_data(self, stream: StreamId, data: bytes) -> None:
@@ -169,7 +169,7 @@ class SimulatedGossip:
         self._settle()
 
     def stream_closed(self, stream: StreamId, error: str | None) -> None:
-        """A gossip stream has ended."""
+        """Called when a gossip stream has ended."""
         self._loop.call_soon(self._stream_closed, stream, error)
 
     def _stream_closed(self, stream: StreamId, error: str | None) -> None:

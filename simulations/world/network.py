@@ -34,7 +34,7 @@ class Network:
     """All paths of one run.
 
     Attributes:
-        shape: how datagrams travel from now on; a heal replaces it.
+        shape: the current loss and delay of datagrams; replaced when the faults end.
         counts: faults that happened, by kind.
     """
 
@@ -53,7 +53,7 @@ class Network:
         self._watchers: list[Callable[[Path, bool], None]] = []
 
     def attach(self, node: str, receiver: Receiver | None) -> None:
-        """Sets who takes a node's datagrams; None while it is down, and they are lost."""
+        """Sets the receiver of a node's datagrams. With None, for a node that is down, they are lost."""
         if receiver is None:
             self._receivers.pop(node, None)
         else:
@@ -110,8 +110,8 @@ class Network:
             counts["loss"] += 1
             return []
         if rng.random() < shape.corruption:
-            # A flipped bit seldom passes the checksum of UDP; `send_datagram` delivers those that do. Streams and
-            # messages on links have stronger checksums below them, and the packet is gone.
+            # A flipped bit seldom passes UDP's checksum; `send_datagram` simulates those cases. Streams and link
+            # messages have stronger checksums, so a corrupt packet is dropped.
             counts["corruption"] += 1
             return []
         copies = 1

@@ -119,7 +119,7 @@ class SimulatedNode:
 
     Attributes:
         name: the node's name, which survives restarts.
-        loop: of its process.
+        loop: the event loop of the node's process.
         replica: the replication core.
         engine: drives replica and runtime.
         gossip: the membership.

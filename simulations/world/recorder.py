@@ -100,7 +100,7 @@ def applied_of(replica: Replica, system: str) -> Applied:
 
 
 def seen_by(replica: Replica, key: EntryKey) -> Applied:
-    """The events of an entry's shard that a replica has applied: all that an update of the entry can see."""
+    """Returns the applied events of an entry's shard, which are all that an update of the entry can see."""
     system = replica._systems.get(key.system)
     return {} if system is None else _applied((system.shard_of(key.key),))
 

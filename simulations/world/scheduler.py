@@ -64,11 +64,11 @@ class Scheduler:
 
     @property
     def is_due(self) -> bool:
-        """Whether something else happens at this instant."""
+        """Whether another event is due at this instant."""
         return bool(self._heap) and self._heap[0][0] <= self.now_ns
 
     def run_until(self, time_ns: int) -> None:
-        """Runs every event due at or before `time_ns`, those scheduled meanwhile too, and leaves the clock there."""
+        """Runs every event that is due by `time_ns`, including new events, and sets the clock to that time."""
         heap = self._heap
         while heap and heap[0][0] <= time_ns:
             self.now_ns, _, action = heappop(heap)

@@ -29,8 +29,8 @@ class SimulatedDisk:
     """The disk of one node.
 
     Attributes:
-        shape: how it behaves from now on; a heal replaces it.
-        image: what is synced.
+        shape: the disk's current latency and error rate; replaced when the faults end.
+        image: the synced data.
         meta: the owning node and cluster, once a store was opened on the disk.
         is_locked: a store has it open.
         is_full: every write fails.
@@ -60,7 +60,7 @@ class SimulatedDisk:
         return delay_ns
 
     def sync_error(self) -> str | None:
-        """The error that this transaction meets, if any."""
+        """Draws the error of the current transaction; None if it succeeds."""
         if self.is_full:
             self.counts["disk_full_write"] += 1
             return "simulated disk is full"
@@ -93,7 +93,7 @@ class SimulatedDisk:
         """Compares all rows with their checksums.
 
         Raises:
-            CorruptRecord: one is not what was written.
+            CorruptRecord: a row does not match its checksum.
         """
         if self._rotten is not None and (self._rotten in self.image.log or self._rotten in self.image.state.values()):
             raise CorruptRecord("a row's checksum is wrong; restore a backup")
@@ -125,7 +125,7 @@ class SimulatedStore:
         return meta
 
     def load(self) -> Iterator[Loaded]:
-        """State rows by key, then the log."""
+        """Returns the state rows by key, followed by the log."""
         self._disk.check()
         return self._disk.image.load()
 
@@ -172,7 +172,7 @@ class SimulatedStore:
 
     def _finish(self, transaction: list[tuple[int, Sequence[Record]]]) -> None:
         if self._in_flight is not transaction or not self._is_open:
-            return  # crashed, or closed, meanwhile
+            return  # the store crashed or was closed meanwhile
         if self._failure is None:
             self._failure = self._disk.sync_error()
         if self._failure is None:

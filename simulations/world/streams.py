@@ -20,11 +20,11 @@ class StreamOwner(Protocol):
     name: str
 
     def stream_accept(self, source: str) -> StreamId | None:
-        """Takes a connection; None refuses it."""
+        """Accepts a connection, or returns None to refuse it."""
         ...
 
     def stream_data(self, stream: StreamId, data: bytes) -> None:
-        """Takes bytes of a stream."""
+        """Receives bytes of a stream."""
         ...
 
     def stream_closed(self, stream: StreamId, error: str | None) -> None:
@@ -57,7 +57,7 @@ class StreamFabric:
         self._owners[owner.name] = owner
 
     def detach(self, owner: StreamOwner) -> None:
-        """A node's process is gone; its peers see their streams end."""
+        """Resets the streams of a node whose process has ended."""
         del self._owners[owner.name]
         for (name, stream), end in list(self._ends.items()):
             if name == owner.name:
@@ -65,13 +65,13 @@ class StreamFabric:
                 end.is_closed = True
 
     def open(self, owner: StreamOwner, stream: StreamId, destination: str, data: bytes) -> None:
-        """Dials, and writes `data` once the connection is there."""
+        """Connects, and writes `data` once the connection is established."""
         end = self._ends[owner.name, stream] = _End(owner, stream)
         if self._is_open(owner.name, destination):
             self._after_round_trip(partial(self._connect, end, destination, data))
 
     def send(self, owner: StreamOwner, stream: StreamId, data: bytes) -> None:
-        """Writes to a stream; what is written to one that has ended is lost."""
+        """Writes to a stream. If the stream has ended, the data is lost."""
         end = self._ends.get((owner.name, stream))
         if end is not None and end.peer is not None:
             self._transmit(end, partial(self._data, end.peer, data))

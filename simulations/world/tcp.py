@@ -19,9 +19,9 @@ from simulations.world.loop import VirtualLoop
 from simulations.world.network import Network, Path
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
-# Send and receive buffers of the two kernels together, as Linux gives them to begin with.
+# The send and receive buffers of both kernels together, at Linux's initial sizes.
 KERNEL_BYTES: Final = 256 << 10
-# The initial retransmission interval is a second; of an established connection it is about 200 ms.
+# TCP retransmits a SYN after one second, and data on an established connection after about 200 ms.
 SYN_RETRY_NS: Final = SECOND_NS
 RETRANSMISSION_NS: Final = 200 * MILLISECOND_NS
 # TCP retransmits with exponential backoff, so queued bytes arrive some time after a partition heals.
@@ -31,7 +31,7 @@ Factory = Callable[[], asyncio.Protocol]
 
 
 class Server:
-    """A listening port, as far as `asyncio.Server` is used."""
+    """A listening port, with the parts of `asyncio.Server` that production uses."""
 
     def __init__(self, fabric: "TcpFabric", host: str, port: int) -> None:
         self._fabric = fabric
@@ -44,7 +44,7 @@ class Server:
         return self._address
 
     def close(self) -> None:
-        """Listens no more."""
+        """Stops listening."""
         self._fabric.deafen(self._host)
 
     async def wait_closed(self) -> None:
@@ -190,7 +190,7 @@ class TcpFabric:
 
     Attributes:
         network: the paths.
-        shape: how segments travel from now on; a heal replaces it.
+        shape: the current loss and delay of segments; replaced when the faults end.
     """
 
     def __init__(self, scheduler: Scheduler, network: Network, rng: random.Random, *, shape: PathShape) -> None:
@@ -252,7 +252,7 @@ class TcpFabric:
         self._send(side, action, size, 0)
 
     def reset(self, side: SimulatedTransport) -> None:
-        """Tells the other side of a connection that it is gone, if a path leads there."""
+        """Resets the other side of a connection, if the path to it is open."""
         if side.other is not None and self.network.is_open(side.own, side.peer):
             self.refuse(side, side.other)
 

@@ -36,7 +36,7 @@ class Note(NamedTuple):
     """One event in the trace.
 
     Attributes:
-        time_ns: when, in the run's time.
+        time_ns: the virtual time of the event.
         kind: the kind of event; see the module docstring.
         fields: the details, which depend on the kind.
     """
@@ -67,7 +67,7 @@ class Trace:
         self._observer = observer
 
     def note(self, kind: str, *fields: Field) -> None:
-        """Adds one note: what happened now, to whom, with what."""
+        """Adds an event at the current time to the hash, and passes it to the observer."""
         self._hash.update(self._pack((self._scheduler.now_ns, kind, fields)))
         if self._observer is not None:
             self._observer(Note(self._scheduler.now_ns, kind, fields))

@@ -16,7 +16,7 @@ class Workload:
     """The hooks through which the cluster and the run drive a workload."""
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
-        """Adds its actors to what the host of a node offers."""
+        """Declares the workload's actors on a node's host."""
 
     def opened(self, node: SimulatedNode) -> None:
         """Called when a node's engine has started."""
