@@ -21,7 +21,7 @@ class ActorSpec:
 
     Attributes:
         deactivate_ms, snapshot_ms: 0 for the SDK's default.
-        state: the initial one, where the SDK can say it.
+        state: the initial state, if the SDK can register one.
         channels: topics and actions.
     """
 

@@ -25,7 +25,7 @@ class UserFunction:
     """Listens on one port and passes each request to `handler`, which the test case sets.
 
     Attributes:
-        requests: all that came, in order.
+        requests: all received requests, in order.
     """
 
     def __init__(self, handler: Handler, *, host: str = "127.0.0.1", port: int = 0) -> None:

@@ -133,7 +133,7 @@ class Mesh:
 
     Attributes:
         addresses: HOST:PORT of each node.
-        function: where the first node calls.
+        function: the user function that the first node calls.
     """
 
     addresses: list[str]
@@ -172,7 +172,7 @@ class Run:
     Attributes:
         mesh: all nodes.
         system: the case's own actor system.
-        turns: all that the user function got, in order.
+        turns: all invocations that the user function received, in order.
     """
 
     def __init__(self, mesh: Mesh, system: str) -> None:

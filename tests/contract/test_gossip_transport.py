@@ -49,7 +49,7 @@ class Recorder:
         self._changed.set()
 
     def on_stream_end(self, stream: StreamId, error: str | None) -> None:
-        assert stream not in self.ended, "an end is reported once"
+        assert stream not in self.ended, "the stream's end was reported twice"
         self.ended[stream] = error
         self._changed.set()
 

@@ -44,7 +44,7 @@ async def test_a_site_whose_clock_is_minutes_ahead_is_named_and_works(nodes: Nod
 
         assert await eventually(lambda: read(here, 3))
         await here.register("shop", "price", of=int).set(4)
-        assert await eventually(lambda: read(there, 4)), "who has seen a value overwrites it, whatever the clocks say"
+        assert await eventually(lambda: read(there, 4)), "a causally later write wins, whatever the clocks show"
 
         async with here.lock("shop", "till") as first:
             pass

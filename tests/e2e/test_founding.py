@@ -84,7 +84,7 @@ async def test_node_that_lost_its_disk_is_ready_with_the_state_and_removes_nothi
 
 async def test_pods_that_start_together_form_one_mesh_and_assign_a_seat_once(nodes: Nodes) -> None:
     known = [await nodes.start("pod-0", "--expected-nodes", "3")]
-    assert "ready" == (await status(known[0])).state, "no other pod would start before"
+    assert "ready" == (await status(known[0])).state, "the first pod must be ready alone, or no other would start"
     known += await asyncio.gather(
         *(nodes.start(name, "--expected-nodes", "3", join=known[0]) for name in ("pod-1", "pod-2"))
     )

@@ -29,7 +29,7 @@ async def test_a_job_restarts_elsewhere_only_if_its_node_is_killed(nodes: Nodes,
             return status.node if status.phase == "running" else ""
 
         first = await eventually(runs_at)
-        assert first in hosts, "where no host is, the node that took it hands it on"
+        assert first in hosts, "a node without a host forwards the job to a node with a host"
         if is_killed:
             await hosts[first].kill()
         else:

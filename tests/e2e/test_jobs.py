@@ -77,7 +77,7 @@ async def test_a_job_is_followed_and_found_again_by_its_id(mesh: Client) -> None
     job = await mesh.submit("media", "render", "encode", "film.mov", result_ttl="1d")
     steps = job.progress()
     assert "40 % sound" == str(await anext(steps))
-    assert ["film.mov"] == await mesh.invoke("media", "render", "names_so_far"), "its actor goes on beside it"
+    assert ["film.mov"] == await mesh.invoke("media", "render", "names_so_far"), "the actor serves calls during its job"
     with pytest.raises(CallTimeout):
         await job.result(timeout=0.05)
     go_on.set()

@@ -63,7 +63,7 @@ async def test_levels_with_one_and_with_two_of_three_nodes_gone(trio: Trio) -> N
         async with Client(trio.c.grpc) as other:
             entry = await other.state.get("test", "stock", "PNCounter")
             assert entry is not None
-            assert 3 == entry.value, "what was unknown is there after all"
+            assert 3 == entry.value, "the update with an unknown outcome was applied"
 
         await trio.b.kill()
         await trio.c.kill()
@@ -102,7 +102,7 @@ async def test_dead_member_can_be_removed_from_the_voters(trio: Trio) -> None:
 
         assert await eventually(is_dead, timeout_s=40)
         told = [warning for warning in (await client.status()).warnings if "unreachable voters: 'c'" in warning]
-        assert 1 == len(told), "it counts, and nobody but the operator can know whether it comes back"
+        assert 1 == len(told), "a dead node stays a voter until the operator removes it, so status warns"
         removed = await crdtmesh("members", "remove", "c", "--format", "json", endpoint=trio.a.grpc)
         assert "_mesh" in removed.json()["systems"]
         await client.state.update("test", "stock", "PNCounter", INCREMENT, write="all", timeout=5)

@@ -87,7 +87,7 @@ def _http_answer(data: bytes) -> None:
 
 def _editor(data: bytes) -> None:
     whole, pieces = ([*_frames(data, size)] for size in (len(data) or 1, 3))
-    assert whole == pieces, "what a client says depends on how it comes"
+    assert whole == pieces, "the parsed messages depend on how the bytes are chunked"
     for message in whole:
         with suppress(MalformedMessage, CodecError):
             for each in messages.read_all(message):

@@ -109,7 +109,7 @@ class Joining:
     async def _sent(self, host: Host) -> int:
         """Returns how many shards a host has sent.
 
-        The new host cannot be asked, because it is silent until it has all.
+        The new host cannot be asked, because it does not respond until it has all shards.
         """
         return (await host.client.status()).counters["replication.handover.sent"]
 

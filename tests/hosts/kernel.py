@@ -34,13 +34,13 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 @contextlib.contextmanager
 def new_network() -> Iterator[int]:
-    """The body runs in a new network namespace; the process is back in its own afterwards.
+    """Runs the `with` block in a new network namespace, and then returns to the original namespace.
 
     Yields:
         A file descriptor of the namespace, which lives as long as that is open or a process is in it.
 
     Raises:
-        OSError: this process may not make one.
+        OSError: this process may not create a network namespace.
     """
     own = os.open("/proc/self/ns/net", os.O_RDONLY)
     try:
@@ -54,7 +54,7 @@ def new_network() -> Iterator[int]:
 
 
 def open_tap(name: str) -> int:
-    """A TAP device in this network namespace; it goes when the descriptor is closed.
+    """Creates a TAP device in this network namespace. It is removed when the returned descriptor is closed.
 
     Raises:
         OSError: there is no /dev/net/tun, or this process may not use it.

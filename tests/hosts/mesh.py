@@ -212,7 +212,7 @@ async def _holding(host: Host, system: str) -> Holding:
 
 
 async def _within(timeout_s: float, check: Callable[[], Awaitable[bool]]) -> bool:
-    """Repeats a check until it holds; a node that does not answer counts as no."""
+    """Repeats a check until it holds. A node that does not respond counts as a failed check."""
     give_up_s = time.monotonic() + timeout_s
     while True:
         with contextlib.suppress(CallError):

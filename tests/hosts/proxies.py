@@ -44,7 +44,7 @@ def inner_address(number: int) -> str:
 
 
 def outer_address(number: int) -> str:
-    """Where others reach it."""
+    """Returns the address of a host's proxy, at which other hosts reach it."""
     return f"127.78.1.{number + 1}"
 
 

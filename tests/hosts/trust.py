@@ -12,13 +12,13 @@ from pathlib import Path
 
 
 async def make_identity(folder: Path, cluster: str, nodes: Sequence[str]) -> tuple[str, ...]:
-    """Makes everything that nodes of a cluster need.
+    """Creates the authority, the node certificates and the gossip key of a cluster.
 
     Returns:
-        The arguments of `crdtmesh up` by which a node finds it.
+        The arguments with which `crdtmesh up` finds these files.
 
     Raises:
-        RuntimeError: a command failed; with what it said.
+        RuntimeError: a command failed. The message includes its output.
     """
     place = ("--cluster", cluster, "--identity-dir", str(folder))
     await _crdtmesh("certs", "init", *place)

@@ -68,7 +68,7 @@ class Wire:
         await self._order({"weather": weather.to_json()})
 
     async def counts(self) -> Mapping[str, int]:
-        """What happened to frames since the start, by kind."""
+        """Returns the number of frames since the start, by outcome."""
         return await self._order({})
 
     async def capture(self, path: Path | None) -> int:

@@ -379,7 +379,7 @@ async def test_editors_see_each_other_again_when_their_node_was_restarted(
     started_s = time.monotonic()
     for editor in everyone:
         await editors.seen(editor, people=[*everyone])
-    assert time.monotonic() - started_s < 10, "clients renew what they show after 15 s"
+    assert time.monotonic() - started_s < 10, "presence must return before the clients' own renewal after 15 s"
 
 
 @npm.needs_node

@@ -100,7 +100,7 @@ async def test_registers_of_the_latest_release_survive_lone_and_new_nodes(tmp_pa
 
         assert ["anna"] * 3 == [await take(node, "carl") for node in (added, alone, older)]
         told = [each.split()[0] for each in (await status(added)).warnings if "a delayed call" in each]
-        assert [repr("a")] == told, "an actor's delayed calls are kept with its state once all nodes understand that"
+        assert [repr("a")] == told, "status names the old node that delayed calls in actors' states wait for"
     finally:
         await asyncio.gather(*(each.kill() for each in (older, alone, added)))
 

@@ -178,7 +178,7 @@ class Load:
 @contextlib.asynccontextmanager
 async def running(folder: Path) -> AsyncIterator[Bed]:
     """Starts the cluster. The process must be the first of new network, mount and process namespaces."""
-    assert 1 == os.getpid(), "run scenarios by python -m tests.kubernetes"
+    assert 1 == os.getpid(), "run the scenarios with `python -m tests.kubernetes`"
     assert not any(Path("/proc/net/route").read_text().splitlines()[1:]), "this network namespace is in use"
     assert BRIDGE not in dict(socket.if_nameindex()).values()
     commands = f"link set lo up\nlink add {BRIDGE} address 02:00:00:00:00:01 type bridge\n"

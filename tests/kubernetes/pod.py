@@ -79,7 +79,7 @@ class Pod:
         self._volumes = Volumes(plane, pod, self.folder)
         self.sidecars = [Container(each) for each in pod["spec"].get("initContainers", ())]
         self.mains = [Container(each) for each in pod["spec"]["containers"]]
-        assert all(each.spec.get("restartPolicy") == "Always" for each in self.sidecars), "plain init containers"
+        assert all(each.spec.get("restartPolicy") == "Always" for each in self.sidecars), "only sidecars are supported"
         self.deleted = asyncio.Event()
         self.exits: list[tuple[str, int]] = []
         self._changed = asyncio.Event()

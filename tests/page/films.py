@@ -12,7 +12,7 @@ system = System("films")
 
 @system.actor("render")
 class Render:
-    """Takes films, and is told when to end."""
+    """An actor whose jobs encode films, and run until `end` is called."""
 
     def __init__(self) -> None:
         self.is_over = asyncio.Event()
@@ -20,7 +20,7 @@ class Render:
 
     @action(limit=1)
     async def encode(self, ctx: Context, film: str) -> str:
-        """A job that is at its sound until `end` was called."""
+        """Reports 40% progress at the step "sound", and then waits until `end` is called."""
         ctx.progress(0.4, "sound")
         await self.is_over.wait()
         return f"{film}.webm"

@@ -147,7 +147,7 @@ class Model:
         return max(live, default=Write(0, 0, "", 0))
 
     def reads(self, state: State, has: int) -> Write:
-        """What is read from a set of writes."""
+        """Returns the winning write among the writes in the bit mask `has`."""
         return self.shown(has, tuple(write for write, *_ in state.writes))
 
     def ballot(self, number: int, attempt: int) -> int:
@@ -303,7 +303,7 @@ def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
 
 
 def main() -> int:
-    """Prints what was found."""
+    """Runs the model check, prints the result, and returns the exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     without = parser.parse_args().without

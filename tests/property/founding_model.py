@@ -113,7 +113,7 @@ def put(row: tuple, index: int, item: object) -> tuple:
 
 
 def places(mask: int) -> list[int]:
-    """The bits that are set."""
+    """Returns the positions of the bits that are set."""
     return [place for place in range(mask.bit_length()) if mask >> place & 1]
 
 
@@ -181,7 +181,7 @@ class Model:
                 nodes = put(state.nodes, number, founder)
                 yield f"n{number} founds mesh {mesh}", state._replace(nodes=nodes, meshes=mesh)
         if not node.counts and any(other.mesh == node.mesh for other in founded):
-            return  # it is joining these
+            return  # the node is already joining that mesh
         for rank, mesh in sorted({(self.rank(other), other.mesh) for other in founded if other.mesh != node.mesh}):
             yields = not node.counts or (rank < self.rank(node)) == (self.without != "single")
             if yields and (mesh == 1 or not waits):
@@ -347,7 +347,7 @@ def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
 
 
 def main() -> int:
-    """Prints what was found."""
+    """Runs the model check, prints the result, and returns the exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     without = parser.parse_args().without

@@ -67,7 +67,7 @@ class Activation(NamedTuple):
 
     @property
     def counting(self) -> Value | None:
-        """Its latest value that a majority has confirmed."""
+        """The activation's latest value that a majority has confirmed; None if there is no such value."""
         return self.values[self.confirmed - 1] if self.confirmed else None
 
 

@@ -122,11 +122,11 @@ class View:
         return [step for step in each if isinstance(step, kind) and self.is_there((*path, step))]
 
     def is_object(self, path: Path) -> bool:
-        """Whether an object is read there."""
+        """Whether the value at a path is an object."""
         return not path or bool(self.at(path, "object") or self.steps(path, str))
 
     def is_list(self, path: Path) -> bool:
-        """Whether a list is read there."""
+        """Whether the value at a path is a list."""
         return not self.is_object(path) and bool(self.at(path, "list") or self.steps(path, Element))
 
     def place(self, path: Path, element: Element) -> Position:
@@ -204,7 +204,7 @@ class Replay:
             self.change_list(event, view, path, name, rest)
 
     def put(self, event: Event, view: View, asked: Sequence[str | int], value: PlainValue) -> None:
-        """Replace what is at a path, and make the objects on the way."""
+        """Replaces the value at a path, and creates the missing parent objects."""
         path = view.find(asked)
         assert path is not None
         self.make_way(event, view, path)
@@ -246,7 +246,7 @@ class Replay:
         return self.times.setdefault(event, max([event.now_ms << 16, *seen]))
 
     def change_list(self, event: Event, view: View, path: Path, name: str, rest: Sequence[Any]) -> None:
-        """Insert, extend or move."""
+        """Replays an insert, an extend or a move."""
         order = view.order(path)
         if name == "move":
             at, to = (index % len(order) for index in rest)

@@ -89,7 +89,7 @@ def holds_anything(history: History) -> bool:
 
 
 def text(history: History) -> PlainValue:
-    """The text that is there, as the library reads it."""
+    """Returns the winning text as the library reads it, or an empty string if there is no text."""
     replay = _Replay(history)
     home = replay.home(history)
     return "" if home is None else str(replay.open(home, history, 1))

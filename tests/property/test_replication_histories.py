@@ -40,7 +40,7 @@ def test_histories_converge_to_their_specification() -> None:
 
 
 def repair_without_base(patch: pytest.MonkeyPatch) -> None:
-    """Plants a fault: the context of a repaired entry also covers dots that both sides already have."""
+    """Violates the rule that the context of a repaired entry also covers the dots that both sides already have."""
 
     def draft(self: RepairSession, *arguments: Any, **rest: Any) -> Repair:
         self._base = CausalContext(self.shard.table)

@@ -291,7 +291,7 @@ def search(scenario: Scenario, without: str = "") -> tuple[int, list[str]]:
 
 
 def main() -> int:
-    """Prints what was found."""
+    """Runs the model check, prints the result, and returns the exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     without = parser.parse_args().without

@@ -151,7 +151,7 @@ def live(voters: int) -> int:
 
 
 def is_majority(answers: int, voters: int) -> bool:
-    """Whether those who answered are a majority of a list."""
+    """Whether the nodes in `answers` are a majority of `voters`. Both are bit masks."""
     return 2 * (answers & voters).bit_count() > voters.bit_count()
 
 
@@ -429,7 +429,7 @@ def goes_wrong(scenario: Scenario, without: str, history: str) -> bool:
 
 
 def main() -> int:
-    """Prints what was found."""
+    """Runs the model check, prints the result, and returns the exit status."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--without", choices=RULES, default="", help="leave this rule out")
     without = parser.parse_args().without

@@ -15,7 +15,7 @@ TYPESCRIPT: Final = SDKS / "typescript"
 
 
 def install_package(project: Path) -> None:
-    """Makes a project with the npm package in it, from a clean install of what the lock file names."""
+    """Builds the npm package from its lock file, and installs it into a new project."""
     run("npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", folder=TYPESCRIPT)
     shutil.rmtree(TYPESCRIPT / "dist", ignore_errors=True)
     packed = run("npm", "pack", "--silent", "--pack-destination", str(project), folder=TYPESCRIPT).split()[-1]

@@ -29,7 +29,7 @@ ODD: Final[tuple[Any, ...]] = (
 @pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
 def test_corpus_inputs_raise_only_declared_errors(target: Target) -> None:
     corpus = read_corpus(target.name)
-    assert corpus, "make fuzz writes it"
+    assert corpus, "the corpus is empty; run `make fuzz`"
 
     for data in [*target.seeds(), *corpus]:
         target.run(data)

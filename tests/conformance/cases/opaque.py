@@ -138,7 +138,7 @@ async def failing_init(test: Run) -> None:
 
 
 async def spawned(test: Run, name: str, dialect: Dialect = NODE, *, prefix: str = PREFIX) -> None:
-    """An instance of the template `clerk`."""
+    """Spawns an instance of the template `clerk`."""
     path = f"{prefix}/system/{test.system}/actors/spawn"
     response = await test.post(path, dialect.spawn(test.system, name, "clerk"), dialect=dialect, address=test.node)
     status = dialect.schema.SpawnResponse.FromString(response.body).status

@@ -61,7 +61,7 @@ async def called(test: Run, actor: str, count: int = 1) -> None:
 
 
 def routing(kind: str) -> Callable[[Any], object]:
-    """A pipe or a forward to the printer."""
+    """Returns a function that adds a pipe or a forward to the printer to a workflow."""
 
     def fill(workflow: Any) -> None:
         to = getattr(workflow, kind)
@@ -131,7 +131,7 @@ async def cycle(test: Run) -> None:
 
 
 def effect(test: Run, *, scheduled: Callable[[], int] = lambda: 0) -> Callable[[Any], object]:
-    """A side effect on the printer."""
+    """Returns a function that adds a side effect on the printer to a workflow."""
 
     def fill(workflow: Any) -> None:
         request = workflow.effects.add().request
@@ -207,7 +207,7 @@ async def overdue(test: Run) -> None:
 
 
 def broadcasting(channel: str, action: str = "") -> Callable[[Any], object]:
-    """A broadcast of the payload; older SDKs name the action."""
+    """Returns a function that adds a broadcast of the payload to a workflow. Older SDKs name the action."""
 
     def fill(workflow: Any) -> None:
         workflow.broadcast.channel_group = channel

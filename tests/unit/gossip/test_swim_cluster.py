@@ -144,7 +144,7 @@ def test_node_partitioned_during_a_restart_learns_of_it_when_the_member_is_annou
         return entry.meta
 
     world.run(2)
-    assert b"" == seen(), "the news is over, and the next exchange of tables is far away"
+    assert b"" == seen(), "gossip about the restart has ended, and no push/pull is due yet"
     world.act(again, lambda now_ns: again.announce_anew(now_ns=now_ns))
     world.run_until(lambda: seen() == b"second run", within=2)
 

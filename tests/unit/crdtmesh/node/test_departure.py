@@ -93,7 +93,7 @@ async def test_ephemeral_node_waits_until_another_node_has_all_its_data(
 
 async def test_departing_node_sends_its_data_to_voters() -> None:
     nodes = engines("a", "b", "c")
-    assert ["a", "c"] == [*heirs(voters_at("b", nodes["b"]), ["a", "c"])], "nobody votes yet"
+    assert ["a", "c"] == [*heirs(voters_at("b", nodes["b"]), ["a", "c"])], "without voters, all peers get the data"
     enlist(nodes["b"], "a")
 
     assert ["a"] == [*heirs(voters_at("b", nodes["b"]), ["a", "c"])]
@@ -136,7 +136,7 @@ async def test_member_is_removed_by_force_only_while_it_is_alive_or_no_majority_
     assert (["a", "b", "c"], []) == (voters.of(MESH_SYSTEM), members.removed)
 
     assert [MESH_SYSTEM] == await remove("c", members, is_forced=True)
-    assert [MESH_SYSTEM] == await remove("b", members), "of two voters one goes by the operator's word"
+    assert [MESH_SYSTEM] == await remove("b", members), "of two voters, one can be removed without force"
     assert (["a"], ["c", "b"]) == (voters.of(MESH_SYSTEM), members.removed)
 
 
@@ -164,7 +164,7 @@ async def test_leaving_node_hands_its_state_over_first(monkeypatch: pytest.Monke
     voters = voters_at("a", nodes["a"])
 
     async def lacking() -> dict[str, int]:
-        assert ["a", "b"] == voters.of(MESH_SYSTEM), "it counts until another one has all of it"
+        assert ["a", "b"] == voters.of(MESH_SYSTEM), "the node stays a voter until a peer has all its data"
         return {"b": told.pop(0)}
 
     await departure.leave(Removals(nodes["a"], voters, older=lambda: (), wall_ms=lambda: 1_000), ["b"], lacking=lacking)

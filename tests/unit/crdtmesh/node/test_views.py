@@ -37,7 +37,7 @@ def test_status_says_who_is_missing_and_how_many_may_be_away() -> None:
     number = int(label, 16)
     assert VoterGauges(3, 1, 0, number) == voter_gauges(mesh["a"].replica, {"a", "b"})
     assert VoterGauges(3, 2, -1, number) == voter_gauges(mesh["a"].replica, {"a"})
-    assert VoterGauges(3, 0, 0, number) == voter_gauges(mesh["a"].replica, {"a", "b", "c"}, {"c"}), "its disk is full"
+    assert VoterGauges(3, 0, 0, number) == voter_gauges(mesh["a"].replica, {"a", "b", "c"}, {"c"}), "c's disk is full"
 
 
 def test_of_two_voters_none_may_be_away() -> None:
@@ -46,4 +46,4 @@ def test_of_two_voters_none_may_be_away() -> None:
 
 def test_status_names_no_list_while_nobody_votes() -> None:
     assert MajorityStatus() == majority_view(Mesh("a")["a"].replica, {"a"})
-    assert 0 == voter_gauges(Mesh("a")["a"].replica, {"a"}).spare, "an alert on what is below 0 stays silent"
+    assert 0 == voter_gauges(Mesh("a")["a"].replica, {"a"}).spare, "no alert for a negative value must fire"

@@ -106,12 +106,12 @@ def test_what_was_acknowledged_survives_and_what_was_not_synced_does_not(machine
 def test_what_a_store_shows_after_a_kill_in_a_sync_is_on_disk(machine: Machine) -> None:
     machine.run("milk")
     (shown, *_) = machine.run()
-    assert "milk never synced" == shown, "the page cache has it"
+    assert "milk never synced" == shown, "the unsynced row is read from the page cache"
     assert shown == machine.cut_power()
 
 
 def test_what_a_store_shows_after_a_failed_sync_is_on_disk(machine: Machine) -> None:
     assert ["", "done", "failed", "failed"] == machine.run("milk", "fail", "eggs", "tea")
     (shown, *_) = machine.run()
-    assert "milk eggs" == shown, "the page cache has it"
+    assert "milk eggs" == shown, "the row whose sync failed is read from the page cache"
     assert shown == machine.cut_power()

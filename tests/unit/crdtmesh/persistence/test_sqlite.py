@@ -146,7 +146,7 @@ def test_page_that_hides_its_last_row_stops_load_and_copy(tmp_path: Path) -> Non
                 list(SqliteStore(options(tmp_path), ignore).load())
             with pytest.raises(CorruptRecord, match="is damaged"):
                 copy_store(path, tmp_path / "copy", rewritten={})
-    assert damaged >= 10, "pages of both tables"
+    assert damaged >= 10, "too few leaf pages were damaged to cover both tables"
 
 
 def test_half_made_store_of_a_crashed_start_is_recreated(tmp_path: Path) -> None:

@@ -118,7 +118,7 @@ def test_missing_commits_that_the_index_knows_of_stop_the_start_each_time(
 
 def test_index_of_an_older_log_is_ignored(crashed: Path, tmp_path: Path) -> None:
     index = (crashed / f"{DATABASE_NAME}-shm").read_bytes()
-    assert COMMITS == rows(crashed)  # and closes it, so the next log starts empty
+    assert COMMITS == rows(crashed)  # this also closes the store, so the next log starts empty
     done: SimpleQueue[int] = SimpleQueue()
     store = SqliteStore(options(crashed), lambda seq, _: done.put(seq))
     store.open()

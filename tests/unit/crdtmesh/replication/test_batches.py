@@ -68,7 +68,7 @@ def test_batch_whose_push_was_lost_is_repaired_as_a_whole() -> None:
             for message in mesh.take_sent(name):
                 mesh.deliver(name, message)
                 seen.add((mesh.value("b", LINES), mesh.value("b", TOTAL)))
-    assert {(None, None), (("eggs", "milk"), 5)} == seen, "never one without the other"
+    assert {(None, None), (("eggs", "milk"), 5)} == seen, "b never shows only a part of the batch"
 
 
 def test_parts_without_effect_are_omitted_and_an_empty_batch_creates_no_event() -> None:
@@ -177,7 +177,7 @@ def test_batch_waits_for_its_level_with_and_without_effect() -> None:
     mesh.drain()
     mesh.advance(5)
     mesh["a"].flush()
-    assert [LevelTimeout("nothing", 1, 2)] == told(mesh, "a", "nothing"), "what it saw of the total is here alone"
+    assert [LevelTimeout("nothing", 1, 2)] == told(mesh, "a", "nothing"), "only a has the total that it saw"
 
 
 def test_repeated_batch_waits_for_voters_although_its_events_were_trimmed() -> None:

@@ -127,7 +127,7 @@ def test_clock_far_ahead_is_reported_once_and_does_not_drag_ours() -> None:
             mesh.deliver("a", message)
     mesh["b"].flush()
     assert ["clock_drift"] == mesh.alarms("b")
-    assert {"a"} == mesh["b"].replica.drifting, "status names it as long as that lasts"
+    assert {"a"} == mesh["b"].replica.drifting, "status names the peer while its clock is ahead"
     assert 3 == mesh.value("b", PRICE)
     # The poisoned key stays writable, and the damage does not spread to other keys.
     mesh.update("b", PRICE, Operation("set", (4,)))
@@ -135,7 +135,7 @@ def test_clock_far_ahead_is_reported_once_and_does_not_drag_ours() -> None:
     assert [4, 4] == mesh.values(PRICE)
     assert mesh["b"].replica._systems.clock.time >> 16 < mesh.wall_ms + 60_000
     mesh["b"].replica.tick(now_ns=0, wall_ms=mesh.wall_ms + 3_600_000)
-    assert set() == mesh["b"].replica.drifting, "this clock got there, though nothing more was written"
+    assert set() == mesh["b"].replica.drifting, "the warning ends when this clock catches up, without a write"
 
 
 def test_payload_limit_is_below_the_message_limit() -> None:

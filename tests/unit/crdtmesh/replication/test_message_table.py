@@ -13,7 +13,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh, connected
 def test_every_message_kind_has_a_decoder_and_a_handler() -> None:
     replica = Mesh("a")["a"].replica
     assert set(Kind) - {Kind.PUSH_RESET} == set(FORMS), "PUSH_RESET has no body"
-    assert set(Kind) - {Kind.TAKEOVER} == set(replica._receiver._handlers), "TAKEOVER stands in the log alone"
+    assert set(Kind) - {Kind.TAKEOVER} == set(replica._receiver._handlers), "TAKEOVER occurs only in the log"
 
 
 def test_log_rows_use_the_same_decoders_as_peer_messages() -> None:

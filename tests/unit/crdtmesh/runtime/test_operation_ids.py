@@ -66,7 +66,7 @@ def test_calls_under_several_ids_are_in_flight_together() -> None:
     host = node.connect()
     names = ("a", "b", "a", "c", "b")
     calls = [once(node, name=name) for name in names]
-    assert 2 == len(host.take()), "the third one may have been done"
+    assert 2 == len(host.take()), "the third call waits, because the first call has the same id"
     host.run_all()
     assert [b"0", b"1", b"", b"2", b""] == [node.reply(call).payload for call in calls]
     assert 3 == node.value(STOCK_KEY)

@@ -46,7 +46,7 @@ async def test_read_sends_the_tokens_of_all_disks_that_were_written_to() -> None
         await client_of(node).update("shop", "list", "ORSet", ADD, session=session)
     await client_of(b).get("shop", "list", session=session)
     assert [["3-b.1", "3-a.2"]] == b.after
-    assert ["3-b.2"] == session.tokens("shop"), "the read has waited for all of that shard"
+    assert ["3-b.2"] == session.tokens("shop"), "the read's token replaces all tokens that it waited for"
 
 
 async def test_token_of_a_parallel_call_is_kept() -> None:
@@ -60,7 +60,7 @@ async def test_token_of_a_parallel_call_is_kept() -> None:
     await second
     gates[0].set()
     await first
-    assert ["3-a.2", "3-a.1"] == session.tokens("shop"), "the one that came last is the older one"
+    assert ["3-a.2", "3-a.1"] == session.tokens("shop"), "the token that arrived last is older, so both are kept"
     await state.update("shop", "list", "ORSet", ADD, session=session)
     assert ["3-a.3"] == session.tokens("shop")
 
@@ -83,7 +83,7 @@ async def test_read_sends_the_token_of_an_update_with_an_unknown_outcome() -> No
         with pytest.raises(CallTimeout):
             await write
     await client_of(node).get("shop", "list", session=session)
-    assert [["3-a.1", "3-a.2"]] == node.after, "it tells of this update, and not of all that came before"
+    assert [["3-a.1", "3-a.2"]] == node.after, "an error's token covers only its update, so both tokens are sent"
 
 
 def test_tokens_of_other_shards_and_systems_stay() -> None:

@@ -32,7 +32,7 @@ async def test_unresolvable_name_is_reported_each_time_and_logged_once(
     assert [Endpoint("192.0.2.1", 7946)] == await seeds.addresses()
     known.clear()
     await seeds.addresses()
-    assert 2 == caplog.text.count("discovery.unresolved"), "it was there meanwhile"
+    assert 2 == caplog.text.count("discovery.unresolved"), "logged again, because the name resolved in between"
 
 
 async def test_name_that_dns_cannot_encode_does_not_hide_the_other_seeds() -> None:

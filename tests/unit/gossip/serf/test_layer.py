@@ -127,7 +127,7 @@ def test_members_that_are_gone_are_shown_for_a_day() -> None:
     alive, dead, left = MemberState.ALIVE, MemberState.DEAD, MemberState.LEFT
 
     assert {"n1": alive, "n2": left, "n3": dead} == {member.name: member.state for member in a.members()}
-    assert ["n1"] == [member.name for member in a._swim.members()], "the names are free all the same"
+    assert ["n1"] == [member.name for member in a._swim.members()], "SWIM has released their names"
     world.run(86_400)
     assert ["n1"] == [member.name for member in a.members()]
     assert a.member("n3") is None
@@ -151,7 +151,7 @@ def test_a_member_that_is_removed_is_shown_by_nobody_any_more() -> None:
     world.run(60)
     assert MemberState.DEAD is state_of(b, "n3")
     a.remove("n3", now_ns=world.now_ns)
-    assert ["n1", "n2"] == sorted(member.name for member in a.members()), "the one that was told knows at once"
+    assert ["n1", "n2"] == sorted(member.name for member in a.members()), "a forgets n3 at once"
     world.run(3)
 
     assert ["n1", "n2"] == sorted(member.name for member in b.members())

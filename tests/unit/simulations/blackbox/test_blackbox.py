@@ -79,7 +79,7 @@ def test_read_that_lacks_an_earlier_call_or_shows_another_order_is_seen() -> Non
     told = Told("a", "b")
     told.tell(Kind.ADD, "a", 1)
     told.tell(Kind.SHOW, answer=[])
-    assert set() == told.broken(), "what was called elsewhere a moment ago may be missing"
+    assert set() == told.broken(), "a read may miss a very recent call at another node"
     told.tell(Kind.SHOW, answer=[], began_ns=READS_MISS_NS + 10, ended_ns=READS_MISS_NS + 20)
     assert {"one_order"} == told.broken()
     told = Told("a", "b")

@@ -297,7 +297,7 @@ def test_list_that_two_replicas_replace_has_the_elements_of_both() -> None:
     a, b = replicas(2, {"l": ["x"]})
     a.set(["l"], ["a", "b"])
     b.set(["l"], ["a", "c"])
-    assert meet(a, b)["l"] in {("a", "b", "a", "c"), ("a", "c", "a", "b")}, "one after the other, in either order"
+    assert meet(a, b)["l"] in {("a", "b", "a", "c"), ("a", "c", "a", "b")}, "the lists do not interleave"
 
 
 def test_inserts_in_the_middle_of_a_growing_list_keep_positions_short() -> None:

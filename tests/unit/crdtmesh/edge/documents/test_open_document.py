@@ -98,10 +98,10 @@ class Mesh:
         return self
 
     def done(self) -> None:
-        """The batch was read."""
+        """Does nothing. The document calls this when it has read a batch."""
 
     def close(self) -> None:
-        """Nobody reads any more."""
+        """Does nothing. The document calls this when it closes its watch."""
 
 
 async def opened(mesh: Mesh, idle: Callable[[OpenDocument], None] = lambda _: None) -> OpenDocument:

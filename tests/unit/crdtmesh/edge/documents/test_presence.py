@@ -104,7 +104,7 @@ def test_client_that_adopts_our_clock_causes_no_broadcast() -> None:
     here.sweep(now_ns=0)
     assert [state(7, 4), state(8, 1), state(9, 2)] == sorted(here.take_untold())
 
-    assert [(ANN, state(7, 4))] == here.take_own(), "the other one would be lost to it, were it believed"
+    assert [(ANN, state(7, 4))] == here.take_own(), "only the client that adopts our clock gets its own state back"
     assert [] == here.take_own()
     here.take(ANN, [state(7, 4)], now_ns=0)
     assert [] == here.take_untold()
@@ -167,7 +167,7 @@ def test_unrenewed_client_expires_within_30_seconds_and_is_later_forgotten() -> 
 
     here.sweep(now_ns=SILENCE_NS_MAX + 1)
     assert [state(7, 3, GONE)] == here.take_untold()
-    assert [] == here.take_untold_elsewhere()  # its own node reports it
+    assert [] == here.take_untold_elsewhere()  # the client's own node reports its departure to the other nodes
 
     here.sweep(now_ns=REMEMBERED_NS + 1)
     here.take(BOB, [state(7, 1)], now_ns=REMEMBERED_NS + 1)

@@ -128,4 +128,4 @@ def test_windows_settle_on_the_latest_state_of_their_users() -> None:
             browser.sweep(has_come=False)
             browser.rest()
         assert browser.windows[0].states == browser.windows[1].states, seed
-        assert not any(each.has_gone for each in browser.windows), "an editor heard that its own user has gone"
+        assert not any(each.has_gone for each in browser.windows), "an editor was told that its own user has left"

@@ -67,4 +67,4 @@ async def test_page_shows_a_value_only_if_its_ballot_was_not_preempted() -> None
     assert page == shown
     _, ballot = current(a.replica.written(SEAT))
     assert ballot is not None
-    assert ballot > overtaking, "else b could write without having seen what was told"
+    assert ballot > overtaking, "otherwise b could write without having seen the value that was shown"

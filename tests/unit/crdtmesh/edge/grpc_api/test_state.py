@@ -91,7 +91,7 @@ async def test_answer_waits_for_what_it_shows_and_not_for_later_updates() -> Non
     engine.persisted(first, None)
     await asyncio.sleep(0.01)
     assert 1 == plain.result()
-    assert not with_token.done(), "a token holds the later update too"
+    assert not with_token.done(), "its token covers the later update, which is not on disk yet"
 
     engine.persisted(second, None)
     assert [2, 3] == [await with_token, await later]

@@ -50,7 +50,7 @@ async def test_turns_get_no_further_time_after_the_drain(actors: OwnActors, monk
 
     monkeypatch.setattr(HostProcess, "stop", stop)
     await actors.stop()
-    assert [0.0] == had, "whoever stops the node without a signal gives them all of it"
+    assert [0.0] == had, "without an earlier signal, turns get the whole stop timeout"
     actors.stopping()
     await asyncio.sleep(0.01)
     actors.stopping()  # a second signal

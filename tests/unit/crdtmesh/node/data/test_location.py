@@ -51,9 +51,9 @@ def test_renamed_host_gets_a_hint_about_its_old_directory(tmp_path: Path, monkey
     assert "--name kitchen" in told
     mesh = Mesh("a")
     mesh.update("a", EntryKey(MESH_SYSTEM, "offers", "PNCounter"), increment())
-    assert told == missed_data(NodeConfig(), mesh["a"].replica), "or a later start"
+    assert told == missed_data(NodeConfig(), mesh["a"].replica), "the hint is repeated while there is no state"
     mesh.update("a", EntryKey("shop", "milk", "PNCounter"), increment())
-    assert "" == missed_data(NodeConfig(), mesh["a"].replica), "it has gone on"
+    assert "" == missed_data(NodeConfig(), mesh["a"].replica), "the hint ends once the node has state"
     assert "cellar" not in told
     assert "" == data_elsewhere(NodeConfig(name="second"))
 
@@ -87,4 +87,4 @@ def test_nearly_full_disk_is_reported_before_a_write_fails(tmp_path: Path, monke
     (text,) = disk_space_warnings(tmp_path)
     assert f"the disk of {tmp_path} has 11 MiB left" in text
     with_blocks(0, of=0)
-    assert [] == disk_space_warnings(tmp_path), "the file system does not say"
+    assert [] == disk_space_warnings(tmp_path), "the file system does not report its size"

@@ -15,7 +15,7 @@ BEFORE = {"127.0.0.1": "lo", "192.168.1.10": "eth0", "172.17.0.1": "docker0", "f
 
 def test_the_address_stays_while_the_machine_has_it() -> None:
     assert "192.168.1.10" == successor("192.168.1.10", "eth0", {"192.168.1.9": "eth0", **BEFORE})
-    assert "127.0.0.2" == successor("127.0.0.2", None, BEFORE), "a second node on this machine"
+    assert "127.0.0.2" == successor("127.0.0.2", None, BEFORE), "a loopback alias is kept too"
 
 
 def test_the_next_lease_of_the_same_interface_is_followed() -> None:

@@ -34,7 +34,7 @@ def invitation(tmp_path: Path) -> Invitation:
 async def test_invited_node_joins_no_single_node_mesh_except_that_of_its_inviter(invitation: Invitation) -> None:
     bootstrapper = bootstrapper_of(Mesh("b"), "b", invitation)
     bootstrapper.begin(list)
-    assert INVITED == bootstrapper.status, "it has founded nothing"
+    assert INVITED == bootstrapper.status, "an invited node does not bootstrap a mesh"
     assert "invited it" in bootstrapper.meets("c", OLD.capabilities())
     assert "" == bootstrapper.meets("d", INVITED.capabilities())
     assert "" == bootstrapper.meets("e", BootstrapStatus().capabilities())
@@ -73,6 +73,6 @@ async def test_replica_of_a_single_node_mesh_leaves_yielding_to_the_voter() -> N
     laptop = bootstrapper_of(mesh, "b")
     assert "a" == laptop.status.first_voter.partition(".")[0]
     assert "first" in laptop.meets("old", OLD.capabilities())
-    assert "" == laptop.meets("c", BootstrapStatus().capabilities()), "the mesh of a may have grown"
+    assert "" == laptop.meets("c", BootstrapStatus().capabilities()), "accepted, because a's mesh may have grown"
     assert "" == laptop.meets("a", mesh["a"].replica.bootstrap.status().capabilities())
-    assert "first" in laptop.meets("d", BootstrapStatus().capabilities()), "a is here, and will say so"
+    assert "first" in laptop.meets("d", BootstrapStatus().capabilities()), "refused, because a is linked and alone"

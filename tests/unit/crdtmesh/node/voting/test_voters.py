@@ -102,7 +102,7 @@ def test_node_removed_during_a_partition_votes_again_after_catching_up() -> None
     mesh.connect_all()
     mesh.settle()
     voters.changed(MESH_SYSTEM)
-    assert not replica.is_reconciled, "it is asked for what the others have"
+    assert not replica.is_reconciled, "the removed node must catch up before it counts again"
     mesh.settle()
     assert [Reconciled()] == mesh["c"].of(Reconciled)
     voters.caught_up(MESH_SYSTEM)
@@ -144,7 +144,7 @@ def test_voter_that_becomes_a_non_voter_removes_itself_from_the_lists() -> None:
 
     start("a", votes=False)
     mesh.settle()
-    assert ["a"] == mesh["b"].replica.voters("shops"), "somebody has to vote"
+    assert ["a"] == mesh["b"].replica.voters("shops"), "the last voter stays on the list"
 
     start("b", votes=True)
     mesh.settle()

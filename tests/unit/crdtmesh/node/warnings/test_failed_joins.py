@@ -9,7 +9,7 @@ def test_rejected_node_reports_where_and_why_and_logs_it_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     contacts = FailedJoins()
-    assert [] == contacts.shown(now_s=0.0), "the first node of a mesh has nobody to look for"
+    assert [] == contacts.shown(now_s=0.0), "a node without failed joins has no warning"
     for second in range(int(LOGGED_AFTER_S) + 20):
         contacts.finished("192.0.2.1:7946", "Connection refused", is_alone=True, now_s=second)
         (text,) = contacts.shown(now_s=second)

@@ -44,7 +44,7 @@ async def test_a_node_that_knows_only_another_cluster_says_so() -> None:
         (text,) = warnings.shown([other.local], [])
         assert text.startswith("n1 at 127.0.0.1:")
         assert "--cluster hom " in text
-        assert [] == warnings.shown([other.local, other.local], []), "it has found its own cluster as well"
+        assert [] == warnings.shown([other.local, other.local], []), "no warning once it knows its own cluster too"
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ async def test_failed_disk_is_reported_at_the_other_nodes(voters: list[str], wor
         assert len(words) == len(found)
         assert all(text.startswith(start) for text, start in zip(found, words, strict=True)), found
         own = MemberWarnings("b", other, cluster="home", tagged=cluster_hash("home")).shown(present, ["a", "b", "c"])
-        assert [] == own, "it has a warning with the reason"
+        assert [] == own, "the failed node reports its own disk in a separate warning"
 
 
 async def test_node_with_its_disk_warns_that_quorum_waits_for_nodes_that_lost_theirs() -> None:

@@ -71,7 +71,7 @@ def test_losing_a_compressed_push_does_not_affect_the_others() -> None:
     lost, last = push(mesh), push(mesh)
     assert not is_whole(lost[0])
     deliver(mesh, last)
-    assert [4, 4] == mesh.values(STOCK)  # the last count includes the one before
+    assert [4, 4] == mesh.values(STOCK)  # the counter's latest delta includes the lost increment
     assert 3 == len(mesh.shard("b", STOCK).applied)
 
 

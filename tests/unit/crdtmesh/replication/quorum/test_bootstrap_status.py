@@ -15,7 +15,7 @@ def test_single_node_yields_to_a_multi_node_mesh_and_to_an_older_single_node() -
     assert old.yields_to(SEVERAL_VOTERS)
     assert not old.yields_to(young)
     assert not SEVERAL_VOTERS.yields_to(old)
-    assert not SEVERAL_VOTERS.yields_to(SEVERAL_VOTERS), "they are joined as they are"
+    assert not SEVERAL_VOTERS.yields_to(SEVERAL_VOTERS), "two meshes with several voters merge without yielding"
 
 
 def test_lower_name_wins_between_single_nodes_of_equal_age() -> None:
@@ -25,9 +25,9 @@ def test_lower_name_wins_between_single_nodes_of_equal_age() -> None:
 
 def test_node_does_not_yield_to_a_new_node_or_to_its_own_mesh() -> None:
     assert not single_node_status("b", 0, "01234567").yields_to(NEW)
-    assert not NEW.yields_to(SEVERAL_VOTERS), "it has nothing to give up"
+    assert not NEW.yields_to(SEVERAL_VOTERS), "a new node has no mesh to give up"
     assert not single_node_status("a", 0, "01234567").yields_to(single_node_status("a", 4, "01234567")), (
-        "one that joins it says so, too"
+        "a node that joins this mesh reports the same first voter"
     )
 
 

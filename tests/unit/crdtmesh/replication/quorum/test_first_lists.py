@@ -85,7 +85,7 @@ def test_new_nodes_partitioned_from_a_mesh_do_not_bootstrap_another() -> None:
 def test_operator_lets_new_nodes_bootstrap_without_a_mesh_that_is_gone() -> None:
     mesh = joined_too_early()
     voters = Voters("d", mesh["d"].replica, wall_ms=lambda: mesh.wall_ms)
-    assert set("abcde") == voters.everyone(), "status says that they are missed"
+    assert set("abcde") == voters.everyone(), "status lists a, b and c as missing voters"
     for name in "abc":
         assert ["_mesh"] == voters.remove(name)
         work(mesh)

@@ -144,7 +144,7 @@ def test_read_of_a_missing_entry_returns_no_value() -> None:
         mesh.read_at("a", key, level="majority", ticket=key.system)
         mesh.drain()
         assert ReadAt(key.system, False, None, 0, key=key) == read_of(mesh, "a", key.system)
-    assert "elsewhere" not in mesh["b"].replica.systems(), "a read brings no system into being"
+    assert "elsewhere" not in mesh["b"].replica.systems(), "a read does not create a system"
 
 
 @pytest.mark.parametrize("name", [("s" * 256, "list"), ("shop", "k" * 1_025), ("shop", "")])
@@ -234,7 +234,7 @@ def test_node_reconciles_with_the_first_peer_that_it_meets() -> None:
     mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
     mesh.update("a", LIST, add("milk"))
     mesh["a"].sync()
-    assert mesh["a"].replica.is_reconciled, "nobody else is on the lists"
+    assert mesh["a"].replica.is_reconciled, "a is the only voter"
     mesh.connect_all()
     assert not mesh["b"].replica.is_reconciled
     mesh.settle()

@@ -45,7 +45,7 @@ def test_token_without_events_is_reached_at_once() -> None:
     await_token(mesh, "b", mesh["a"].replica.token(LIST), "read")
     mesh["b"].flush()
     assert ["read"] == mesh["b"].committed
-    assert [] == mesh["b"].replica.systems(), "a token brings no system into being"
+    assert [] == mesh["b"].replica.systems(), "a token does not create a system"
 
 
 def test_token_of_an_update_with_unknown_outcome_holds_only_the_nodes_own_events() -> None:
@@ -139,7 +139,7 @@ def test_client_that_keeps_the_latest_token_for_each_prefix_reads_all_its_writes
     for beginning, text in kept.items():
         await_token(mesh, "b", token_of(text), beginning)
     mesh["b"].sync()
-    assert [text.partition(".")[0] for text in kept.values()][1:] == mesh["b"].committed, "the other one is not there"
+    assert [text.partition(".")[0] for text in kept.values()][1:] == mesh["b"].committed, "b still lacks a's write"
     mesh.drain()
     assert sorted(kept) == sorted(map(str, mesh["b"].committed))
     assert ("eggs", "milk") == mesh.value("b", LIST)
@@ -153,7 +153,7 @@ def test_token_prefix_stays_the_same_while_the_disk_does() -> None:
         replica.load((), disk_id=disk_id)
         beginnings.append(replica.session_token(LIST).partition(".")[0])
     assert beginnings[0] == beginnings[1]
-    assert 4 == len(set(beginnings)), "another disk, or one without a name, may hold less than the one before"
+    assert 4 == len(set(beginnings)), "another or unnamed disk gets a new prefix, because it may hold less data"
 
 
 @pytest.mark.parametrize("text", ["", "3-0a0b", "3-0a0b.not base64!", "3.é"])

@@ -58,7 +58,7 @@ def test_confirmation_from_a_disk_that_was_later_lost_does_not_count() -> None:
                     mesh.deliver(name, message)
         mesh.advance(0.1)
     assert ["a", "c"] == holders(mesh, ("milk",))
-    assert [] == mesh["a"].committed, "two of five have it"
+    assert [] == mesh["a"].committed, "only two of the five voters have the write"
 
 
 def test_two_disks_that_were_lost_at_once_do_not_vouch_for_each_other() -> None:
@@ -75,7 +75,7 @@ def test_two_disks_that_were_lost_at_once_do_not_vouch_for_each_other() -> None:
     work(mesh)
     mesh.read_at("d", LIST, level="majority", ticket="early")
     mesh.drain()
-    assert [] == told(mesh, "d", "early"), "only d and e can be counted"
+    assert [] == told(mesh, "d", "early"), "only d and e count toward quorum"
 
     for peer in "bcde":
         mesh.connect("a", peer)
@@ -92,7 +92,7 @@ def test_too_many_lost_disks_are_reported_and_their_nodes_count_again_after_remo
     for a, b in ("ab", "ac", "bc"):
         mesh.connect(a, b)
     work(mesh)
-    assert not mesh["b"].replica.is_reconciled, "what only b and c had confirmed is gone"
+    assert not mesh["b"].replica.is_reconciled, "writes that only b and c had confirmed are lost"
     assert {"b", "c"} == mesh["b"].replica.voter_list().lost
 
     for name in "bc":
@@ -168,7 +168,7 @@ def test_nodes_that_were_all_restored_from_backups_count_again() -> None:
         mesh.restart(name)
     mesh.connect("a", "b")
     work(mesh)
-    assert [False, False] == [mesh[name].replica.is_reconciled for name in "ab"], "c may know more"
+    assert [False, False] == [mesh[name].replica.is_reconciled for name in "ab"], "c may have newer data"
     mesh.connect("a", "c")
     mesh.connect("b", "c")
     work(mesh)

@@ -134,7 +134,7 @@ def test_after_a_fifth_of_the_time_further_peers_are_asked() -> None:
     for message in sent:
         mesh.deliver("a", message)
     mesh.drain()
-    assert ["write"] == mesh["a"].committed, "the other one lacked the events, said so, and was sent the entry"
+    assert ["write"] == mesh["a"].committed, "the second peer lacked the events, so it was sent the entry"
 
 
 def test_write_with_a_long_timeout_is_requested_until_a_voter_answers() -> None:

@@ -125,7 +125,7 @@ def test_ttl_extended_during_a_partition_holds_on_all_nodes() -> None:
     for _ in range(5):
         mesh.advance(TAKEOVER_S)
         mesh.drain()
-    assert [("milk",), None, None] == mesh.values(LIST), "whoever has not heard of it goes by the time that it knows"
+    assert [("milk",), None, None] == mesh.values(LIST), "b and c have not seen the extension, so they hide the entry"
     rejoined(mesh)
     assert [("milk",)] * 3 == mesh.values(LIST)
     assert {0} == set(removed(mesh).values())
@@ -435,7 +435,7 @@ def test_entry_with_the_longest_allowed_key_expires() -> None:
     mesh.restart("b")
     mesh.connect("b", "c")
     mesh.settle()
-    assert [("milk",)] * 3 == mesh.values(key), "pushed, loaded and repaired"
+    assert [("milk",)] * 3 == mesh.values(key), "the entry survives a push, a restart and a repair"
     mesh.advance(60)
     assert [None] * 3 == mesh.values(key)
     with pytest.raises(LimitExceeded):

@@ -129,7 +129,7 @@ def test_expired_ids_are_removed_even_if_their_key_is_never_updated_again(is_res
         mesh.connect_all()
     mesh.advance(OPERATION_ID_MS / 1000 - 1)
     mesh.settle()
-    assert once(mesh, "c", "y").event is None, "the later one is kept to its end"
+    assert once(mesh, "c", "y").event is None, "the later id is kept for its full retention"
     mesh.advance(1 + GRACE_MS / 1000)
     mesh.settle()
     mesh.advance(20)
@@ -186,8 +186,8 @@ def test_ids_of_a_key_are_bounded() -> None:
         kept = mesh.value("a", ids_key(STOCK))
         assert isinstance(kept, tuple)
         assert min(number + 1, OPERATION_IDS_PER_KEY_MAX) <= len(kept) <= count
-    assert once(mesh, "a", f"{5 + PRUNE_EVERY}", after_ms=count).event is None, "fewer came after it"
-    assert once(mesh, "a", "0", after_ms=count).event is not None, "the oldest was pushed out"
+    assert once(mesh, "a", f"{5 + PRUNE_EVERY}", after_ms=count).event is None, "an id within the limit is kept"
+    assert once(mesh, "a", "0", after_ms=count).event is not None, "the oldest id was evicted"
 
 
 def test_cost_of_an_update_does_not_grow_with_the_stored_ids(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,7 +49,7 @@ def version(monkeypatch: pytest.MonkeyPatch) -> _Registry:
 
 
 def settle_unknowing(mesh: Mesh, version: _Registry, *, unknowing: str) -> None:
-    """Rounds of repair in which one node does not know the type."""
+    """Runs rounds of repair, during which the node `unknowing` does not know the type."""
     for _ in range(12):
         for name in mesh.nodes:
             version.is_known = name != unknowing

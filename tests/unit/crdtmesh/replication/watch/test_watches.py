@@ -144,7 +144,7 @@ def test_changes_within_the_interval_come_together_and_are_not_called_lagged() -
     desk.read_all(watch, reader)
     desk.update(STOCK, increment())
     desk.read_all(watch, reader)
-    assert {} == reader.shown, "the snapshot was just sent"
+    assert {} == reader.shown, "the interval since the snapshot has not passed yet"
     desk.update(STOCK, increment())
     desk.advance_ms(50)
     desk.read_all(watch, reader)
@@ -152,7 +152,7 @@ def test_changes_within_the_interval_come_together_and_are_not_called_lagged() -
     desk.advance_ms(50)
     desk.update(STOCK, increment())
     desk.read_all(watch, reader)
-    assert {STOCK: 3} == reader.shown, "after a pause a change leaves at once"
+    assert {STOCK: 3} == reader.shown, "after an idle interval, a change is sent at once"
 
 
 def test_changes_that_are_too_many_for_one_batch_come_without_a_pause() -> None:

@@ -37,7 +37,7 @@ def test_failed_call_becomes_a_dead_letter_with_its_reason() -> None:
     (found,) = node.runtime.dead_letters
     assert ("handler_error: it broke", ECHO, b"asked") == (found.reason, found.call.actor, found.call.payload)
     assert [] == waiting(node)
-    assert [] == [view.key for view in node.replica.entries(SYSTEM)], "readers see the state alone"
+    assert [] == [view.key for view in node.replica.entries(SYSTEM)], "readers do not see the dead letter's entry"
 
 
 def test_failed_call_of_a_client_becomes_a_dead_letter_too() -> None:

@@ -159,7 +159,7 @@ def test_messages_acknowledged_close_together_are_removed_together(size: int, st
         bills.queue.clear()
         bills.answer([(turn.number, TYPE_URL, b"", ()) for turn in turns], [])
         waiting.add(len(node.runtime._messages))
-    assert 0 == min(waiting), "however large they are together"
+    assert 0 == min(waiting), "all messages are removed, whatever their total size"
     assert len(waiting) <= steps
 
 

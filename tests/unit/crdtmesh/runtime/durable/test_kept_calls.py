@@ -64,7 +64,7 @@ def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> Non
     assert (1, 0) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
     node.sync()
     assert (0, 1) == (len(node.history(TILL_KEY).calls), len(list(node.replica.kept_calls())))
-    assert node.outcome(call) is None, "nobody is told before the call is where its owner finds it"
+    assert node.outcome(call) is None, "the reply waits until the relayed outbox call is on disk"
     node.sync()
     assert node.outcome(call) is not None
 
@@ -159,7 +159,7 @@ def test_calls_that_end_close_together_are_removed_by_one_event() -> None:
         answer(host, turn)
     assert 3 == waiting()
     node.advance(CLEAR_BATCH_NS // MS_NS)
-    assert 1 == waiting(), "they don't wait for a call that takes long"
+    assert 1 == waiting(), "the removal of finished calls does not wait for a slow call"
     answer(host, turns[2])
     assert 0 == waiting()
     node.advance(RECHECK_NS // MS_NS)

@@ -127,7 +127,7 @@ def test_failed_event_is_redelivered_before_later_events() -> None:
     node.advance(RECHECK_NS // MS_NS)
     shop.run()
     failures = [event for event in node.events if isinstance(event, OneWayCallFailed)]
-    assert ["no such item"] == [event.failure.message for event in failures], "once, not at each try"
+    assert ["no such item"] == [event.failure.message for event in failures], "reported once, not at each attempt"
     shop.failing = b""
     node.advance(RECHECK_NS // MS_NS)
     shop.run()

@@ -198,7 +198,7 @@ def test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it() 
     unlink(a, b)
     b.runtime.remote_offers_changed({})
     b.advance(2_000)
-    assert [] == hosts[1].take(), "the grace period"
+    assert [] == hosts[1].take(), "b takes over only after the grace period"
     b.advance(10_000)
     assert 8 == len(answer_all(hosts[1]))
 
@@ -293,7 +293,7 @@ def test_timer_of_an_instance_goes_on_at_another_node_when_its_owner_has_died() 
         a.call(instance, "echo")
     deliver(a, b)
     answer_all(hosts["a"])
-    assert answer_all(hosts["b"]), "some of eight instances are the other node's"
+    assert answer_all(hosts["b"]), "b owns some of the eight instances"
     unlink(a, b)
     b.runtime.remote_offers_changed({})
     b.advance(0)

@@ -38,7 +38,7 @@ def test_first_host_wins_a_conflict_and_both_hosts_are_notified(other: ActorDefi
     node.flush()
     assert [(STOCK, (first.id,))] == [event[:2] for event in conflicts(node)]
     assert node.reply(call)
-    assert ["stock"] == [offer.address.name for offer in node.runtime.offers()], "nothing of the refused host"
+    assert ["stock"] == [offer.address.name for offer in node.runtime.offers()], "the refused host adds no offer"
     node.call(STOCK, "increment")
     first.run_all()
     assert 2 == node.value(STOCK_KEY)

@@ -179,7 +179,7 @@ def test_lock_is_renewed_at_the_next_address_when_its_node_says_nothing(run: Cal
         assert register.value is None
 
     run(story())
-    assert [0] == asked, "it stays where it was answered"
+    assert [0] == asked, "the lock keeps renewing at the first address that answered"
 
 
 def test_task_is_cancelled_when_the_lock_is_lost_under_it(run: Callable[[Any], Any]) -> None:
@@ -194,7 +194,7 @@ def test_task_is_cancelled_when_the_lock_is_lost_under_it(run: Callable[[Any], A
 
         with pytest.raises(LockLost, match="no majority"):
             await hold()
-        assert 9 == asyncio.get_running_loop().time(), "when others may have it"
+        assert 9 == asyncio.get_running_loop().time(), "the holder is interrupted when the TTL ends"
         task = asyncio.current_task()
         assert task is not None
         assert not task.cancelling()

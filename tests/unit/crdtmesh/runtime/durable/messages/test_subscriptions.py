@@ -92,7 +92,7 @@ def test_instance_gets_no_messages_of_a_topic_that_its_template_has_dropped():
 
 @pytest.mark.parametrize("older", [(), ("audit",)])
 def test_subscription_is_restored_if_a_node_with_the_previous_release_removes_it(older):
-    # That node has just started, and does not know yet what the other nodes declare.
+    # The older node has just started, and does not know yet what the other nodes declare.
     node = keeping()
     host = node.connect(methods(*older, "book"))
     node.runtime.remote_offers_changed({"b": offers_of(methods(*older) if older else definition(BILLS))})

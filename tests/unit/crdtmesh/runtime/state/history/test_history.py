@@ -144,7 +144,7 @@ def test_expired_events_are_truncated() -> None:
     page = events_after(node.replica, CART_KEY, 0)
     assert BLOCK + PART + 3 == page.begin
     assert [(page.begin + 1 + number, "new") for number in range(4)] == names(node)
-    assert [] == beside(node), "nothing is left of what was cut"
+    assert [] == beside(node), "no entry of the truncated events remains"
     for number in range(2 * BLOCK):
         put(node, host, number, "later")
     assert 4 + 2 * BLOCK == len(names(node, most=3 * BLOCK))
