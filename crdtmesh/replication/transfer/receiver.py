@@ -5,10 +5,11 @@ then requests only the buckets (groups of entries) that are still missing or who
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.errors import CodecError
+from crdtmesh.replication import messages as wire
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.options import STAGED_BYTES_MAX, STAGED_KEPT_NS, ReplicationOptions
 from crdtmesh.replication.state.events import EntryName, EntryState, Offered
@@ -19,9 +20,13 @@ from crdtmesh.replication.state.shard import Change, Shard
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.transfer import lost_parts
 from crdtmesh.replication.transfer import messages as shard_wire
-from crdtmesh.replication.transfer.sender import HASHED_PER_STEP
+from crdtmesh.replication.transfer.sender import DECLINED, HASHED_PER_STEP
 
 ShardName = tuple[str, int]
+
+# A sender numbers its transfers consecutively, and the numbers wrap around. An offer that is fewer than this many
+# numbers behind the sender's latest offer of the shard has been overtaken.
+_LATE_SESSIONS_MAX: Final = 1 << 16
 
 
 class _Chunk(NamedTuple):
@@ -180,6 +185,15 @@ class Staging:
         self._done.update({bucket: self._bucket_hashes[bucket] for bucket in stage.done if bucket not in self._changed})
         return True
 
+    def responses(self) -> list[wire.Ack | shard_wire.Want]:
+        """Returns the responses to a repeated offer: the ACK of the latest chunk, and the unchanged request."""
+        found: list[wire.Ack | shard_wire.Want] = []
+        if self._next_chunk:
+            found.append(wire.Ack(self.offer.session, self._next_chunk - 1))
+        if self.is_compared:
+            found.append(shard_wire.Want(self.offer.session, self.wanted))
+        return found
+
     def complete(self, shard: Shard) -> Complete:
         """Combines the buffered chunks of the shard transfer. Call it after the last chunk has arrived."""
         offer, last = self.offer, self._chunks[-1].stage
@@ -210,6 +224,8 @@ class Stagings:
     def __init__(self, options: ReplicationOptions) -> None:
         self._options = options
         self._stagings: dict[ShardName, Staging] = {}
+        # By peer and shard: when the latest offer arrived, and the response if it is repeated after its transfer ended.
+        self._offers: dict[str, dict[ShardName, tuple[int, wire.Ack]]] = {}
         self.count = self.entries = 0
 
     def __len__(self) -> int:
@@ -231,6 +247,7 @@ class Stagings:
 
         A transfer's chunks are kept until STAGED_KEPT_NS after its last progress.
         """
+        self._offers.pop(peer, None)
         for staging in self._stagings.values():
             if staging.peer == peer:
                 staging.peer = None
@@ -244,20 +261,35 @@ class Stagings:
             if staging.peer == peer:
                 staging.progress_ns = now_ns
 
-    def on_offer(self, peer: str, shard: Shard, offer: shard_wire.Offer, sums: list[int], *, now_ns: int) -> None:
-        """Accepts a peer's offer to send a shard, unless another peer is already sending it. `tick` yields the reply.
+    def on_offer(
+        self, peer: str, shard: Shard, offer: shard_wire.Offer, sums: list[int], *, now_ns: int
+    ) -> list[wire.Ack | shard_wire.Want]:
+        """Accepts a peer's offer to send a shard, or declines it if another peer is already sending the shard.
 
-        A duplicate offer is ignored. Comparing its hashes a second time could give a different set of buckets, and this
-        node would then wait for buckets that the sender was never asked for.
+        Returns the responses to send now. `tick` yields the first response to an accepted offer.
+
+        A repeated offer gets the earlier responses again. Comparing its hashes a second time could give a different set
+        of buckets, and this node would then wait for buckets that the sender was never asked for.
         """
         name = shard.system, shard.number
         earlier = self._stagings.get(name)
-        if earlier is not None and (earlier.peer not in (None, peer) or earlier.offer.session == offer.session):
-            return
+        offers = self._offers.setdefault(peer, {})
+        if name in offers:
+            offered_ns, last = offers[name]
+            behind = last.session - offer.session & wire.SESSION_MAX
+            if not behind:
+                return earlier.responses() if earlier is not None and earlier.peer == peer else [last]
+            if behind < _LATE_SESSIONS_MAX and now_ns - offered_ns < self._options.repair_timeout_ns:
+                return []
+        refusal = wire.Ack(offer.session, DECLINED)
+        offers[name] = now_ns, refusal
+        if earlier is not None and earlier.peer not in (None, peer):
+            return [refusal]
         staging = Staging(peer, offer, sums, now_ns)
         if earlier is not None:
             staging.resume(earlier)
         self._stagings[name] = staging
+        return []
 
     def tick(self, systems: Systems, *, now_ns: int) -> Iterator[tuple[str, shard_wire.Want]]:
         """Times out stalled transfers, and yields the responses to offers whose comparison has finished."""
@@ -301,6 +333,8 @@ class Stagings:
             del self._stagings[name]
             raise
         staging.progress_ns = now_ns
+        if stage.grown is not None:
+            self._offers[peer][name] = now_ns, wire.Ack(stage.session, stage.chunk)
         self.entries += len(stage.entries) + len(stage.rows)
         return True
 

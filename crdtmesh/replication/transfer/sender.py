@@ -16,6 +16,10 @@ stay equal under any union of contexts.
 
 An interrupted transfer changes nothing. B keeps the chunks for a while, and in the next transfer requests only the
 buckets that it lacks or that have changed.
+
+If A makes no progress, it repeats the OFFER, and B repeats its last ACK and its WANT. A link keeps the order, so chunks
+that are still unacknowledged after that WANT were lost, and A sends them again. A timer alone would also repeat the
+chunks of a slow link. If B is receiving the shard from another peer, it declines the offer with an ACK of `DECLINED`.
 """
 
 from collections import deque
@@ -40,6 +44,13 @@ from crdtmesh.replication.transfer.chunks import Chunk, Unwritten, encode_chunk
 # Entries hashed in one step before a shard is compared with a peer's copy. A step blocks the loop for about 5 ms.
 HASHED_PER_STEP: Final = 512
 
+DECLINED: Final = wire.SESSION_MAX
+"""The chunk number in an ACK that declines or aborts a transfer. An older sender ignores it, and times out."""
+
+# A stalled transfer repeats its offer after half a round interval, plus the same time for each this many bytes of the
+# offer, so that the repetitions cannot congest a slow link.
+_REPEATED_BYTES: Final = 4_096
+
 # Estimated overhead of one encoded entry in a message.
 _ROW_BYTES: Final = 8
 
@@ -58,6 +69,10 @@ class OutgoingTransfer(RepairSession):
         is_failed: True if a chunk exceeded the message limit.
         oversized: the entry that caused the failure, if it was alone in its chunk.
         awaited: the numbers of the unacknowledged chunks.
+        offer_body: the message body of the offer.
+        chunk_bodies: the message bodies of the unacknowledged chunks, by number. Large chunks are left out, because the
+            peer may still be decoding them when it responds to a repeated offer.
+        repeated_ns: when the offer was last repeated; None if the transfer has made progress since.
         staging: the chunk that is being encoded. The next chunk starts only after it is sent.
         wants_return: whether the peer is asked to send its copy of the shard afterwards.
     """
@@ -71,10 +86,13 @@ class OutgoingTransfer(RepairSession):
         "_sends_rows",
         "_tails",
         "awaited",
+        "chunk_bodies",
         "is_failed",
         "is_offered",
         "is_wanted",
+        "offer_body",
         "oversized",
+        "repeated_ns",
         "staging",
         "wants_return",
     )
@@ -90,6 +108,9 @@ class OutgoingTransfer(RepairSession):
         self.is_failed = False
         self.oversized: list[Entry] = []
         self.awaited: deque[int] = deque()
+        self.offer_body = b""
+        self.chunk_bodies: dict[int, bytes] = {}
+        self.repeated_ns: int | None = None
         self._buckets: deque[tuple[int, deque[int]]] = deque()
         # True if part of the first bucket (group of entries) in `_buckets` was sent in an earlier chunk.
         self._is_split = False
@@ -122,7 +143,8 @@ class OutgoingTransfer(RepairSession):
             sums=pack_bucket_hashes(shard.fingerprints.sums),
             wants_back=self.wants_return,
         )
-        return body_of(shard.table, shard_wire.OFFER.write, offer)
+        self.offer_body = body_of(shard.table, shard_wire.OFFER.write, offer)
+        return self.offer_body
 
     def want(self, buckets: tuple[int, ...]) -> None:
         """Queues the entries of the hash buckets that the peer has requested, and the other entries that it lacks."""
@@ -175,6 +197,8 @@ class OutgoingTransfer(RepairSession):
             self.is_failed = True
             if len(chunk.numbers) == 1 and self.shard.entries.is_taken(chunk.numbers[0]):
                 self.oversized.append(self._entry(chunk.numbers[0]))
+        elif not chunk.is_large:
+            self.chunk_bodies[self._next_chunk - 1] = body
         return body
 
     def _draft_stage(self, numbers: list[int], buckets: list[int], done: list[int], clock: int) -> Chunk:
@@ -317,7 +341,7 @@ class OutgoingTransfers:
     def restart(self, shard: Shard) -> None:
         """Restarts the outgoing transfers of a shard, because an incoming transfer has changed the shard.
 
-        They must not just stop, because a receiver ignores the offers of other peers until its transfer times out. The
+        They must not just stop, because a receiver declines the offers of other peers until its transfer times out. The
         new offer, which `tick` sends, replaces the old offer there. A transfer continues if it is not offered yet, or
         if its last chunk is already selected.
         """
@@ -332,7 +356,7 @@ class OutgoingTransfers:
         self._progress_ns.pop(peer, None)
 
     def tick(self) -> None:
-        """Times out stalled transfers, and offers each peer its next shard once that shard is hashed."""
+        """Repeats the offers of stalled transfers or times them out, and offers each next shard once it is hashed."""
         now_ns = self._kernel.now_ns
         for peer, progress_ns in list(self._progress_ns.items()):
             if now_ns - progress_ns >= self._kernel.options.repair_timeout_ns:
@@ -344,24 +368,46 @@ class OutgoingTransfers:
                 body = head.offer()
                 if body is not None:
                     self._kernel.send_body(peer, wire.Kind.OFFER, body, head.shard.system)
-            elif len(queue) > 1:
+                continue
+            quiet_ns = now_ns - (self._progress_ns[peer] if head.repeated_ns is None else head.repeated_ns)
+            if quiet_ns >= self._kernel.options.repair_interval_ns // 2 * (1 + len(head.offer_body) // _REPEATED_BYTES):
+                head.repeated_ns = now_ns
+                self._kernel.send_body(peer, wire.Kind.OFFER, head.offer_body, head.shard.system)
+            if len(queue) > 1:
                 # Hash the next shard in advance, so that the peer need not wait for it.
                 queue[1].shard.fingerprints.hash_pending(HASHED_PER_STEP)
 
     def on_want(self, peer: str, want: shard_wire.Want) -> None:
-        """Sends a transfer's first chunks once the peer has said what it needs. Ignores a reply to an older offer."""
+        """Sends a transfer's first chunks once the peer has said what it needs. Ignores a reply to an older offer.
+
+        If the peer responds to a repeated offer without any progress, sends the unacknowledged chunks again.
+        """
         head = self._head(peer, want.session)
-        if head is not None and not head.is_wanted:
+        if head is None:
+            return
+        if not head.is_wanted:
             head.want(want.buckets)
             self._continue(peer, head)
+        elif head.repeated_ns is not None and len(head.chunk_bodies) == len(head.awaited):
+            for body in head.chunk_bodies.values():
+                self._kernel.send_body(peer, wire.Kind.STAGE, body, head.shard.system)
 
     def on_ack(self, peer: str, ack: wire.Ack) -> None:
-        """Sends the next chunks of a shard transfer after the peer has acknowledged a chunk."""
+        """Sends the next chunks of a shard transfer after the peer has acknowledged a chunk.
+
+        If the peer declines, drops all transfers to it, because another node is probably sending it the other shards
+        too. The next anti-entropy round finds out what it still lacks.
+        """
         head = self._head(peer, ack.session)
+        if head is not None and ack.chunk == DECLINED:
+            self.forget(peer)
+            return
         if head is None or ack.chunk not in head.awaited:
             return
         while head.awaited.popleft() != ack.chunk:
             pass
+        head.chunk_bodies = {number: body for number, body in head.chunk_bodies.items() if number > ack.chunk}
+        head.repeated_ns = None
         if head.staging is None:
             self._continue(peer, head)
         else:
@@ -379,7 +425,7 @@ class OutgoingTransfers:
 
     def _continue(self, peer: str, head: OutgoingTransfer) -> None:
         kernel = self._kernel
-        self._progress_ns[peer] = kernel.now_ns
+        self._progress_ns[peer], head.repeated_ns = kernel.now_ns, None
         while not head.is_done and len(head.awaited) < kernel.options.repair_chunks_in_flight:
             chunk = head.stage(kernel.systems.clock.time)
             if chunk.is_large:

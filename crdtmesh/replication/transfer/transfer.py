@@ -122,8 +122,14 @@ class Transfer:
             return
         self.outgoing.tick()
         for peer, want in self.stagings.tick(self._kernel.systems, now_ns=self._kernel.now_ns):
-            self._kernel.send_body(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, want))
+            self._respond(peer, want)
         self._schedule_step()
+
+    def _respond(self, peer: str, response: wire.Ack | shard_wire.Want) -> None:
+        if isinstance(response, wire.Ack):
+            self._kernel.send_body(peer, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, response))
+        else:
+            self._kernel.send_body(peer, wire.Kind.WANT, body_of(ReplicaTable(), shard_wire.WANT.write, response))
 
     # --- peer messages, by kind
 
@@ -135,7 +141,8 @@ class Transfer:
         self._kernel.systems.keep(system)
         shard = system.shard(offer.shard)
         self._kernel.check_own_dots(shard, offer.known, source)
-        self.stagings.on_offer(source, shard, offer, sums, now_ns=self._kernel.now_ns)
+        for response in self.stagings.on_offer(source, shard, offer, sums, now_ns=self._kernel.now_ns):
+            self._respond(source, response)
         self.advance()
 
     def on_want(self, source: str, want: shard_wire.Want) -> None:
@@ -157,9 +164,7 @@ class Transfer:
             return
         if stage.grown is not None:
             self._take_over(shard, source)
-        kernel.send_body(
-            source, wire.Kind.ACK, body_of(ReplicaTable(), wire.ACK.write, wire.Ack(stage.session, stage.chunk))
-        )
+        self._respond(source, wire.Ack(stage.session, stage.chunk))
 
     def on_audit(self, source: str, audit: shard_wire.Audit, system: System, _: wire.Frame) -> None:
         """Handles a peer's request to compare the hashes of a shard's entries, or its report of a mismatch."""
