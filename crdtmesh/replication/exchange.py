@@ -75,7 +75,7 @@ class Exchange:
 
     def _begin_round(self) -> None:
         """Starts an anti-entropy round, repeats incomplete catch-up requests, and advances the shard transfers."""
-        self._repairer.begin_round(self._event_writer.relay, self._quorum.lease.awaited_peers())
+        self._repairer.begin_round(self._event_writer.relay, self._quorum.awaited_peers())
         self._quorum.ask_again()
         self._transfer.advance()
 

@@ -18,7 +18,7 @@ records the events that only B has. If A still lacks B's events one grace period
 that has only A's applied set and no entries.
 
 If pushes are forwarded between neighbours (`push.tree`), rounds back off exponentially until a link changes or an event
-is found missing. A round that would be skipped still runs if durable work waits for a peer's events (`quorum.lease`).
+is found missing. A round that would be skipped still runs if a catch-up waits for a peer's events (`quorum`).
 """
 
 import hashlib

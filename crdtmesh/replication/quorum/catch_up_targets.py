@@ -30,6 +30,11 @@ class CatchUpTargets:
         self.is_complete = count <= len(self.by_system) + len(self.parts)
 
     @property
+    def are_awaited(self) -> bool:
+        """Whether the response is complete, and lists events that anti-entropy has yet to deliver."""
+        return self.is_complete and not self.are_reached
+
+    @property
     def are_reached(self) -> bool:
         """Whether the response is complete and this node has applied all events in it.
 

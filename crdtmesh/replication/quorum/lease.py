@@ -158,7 +158,7 @@ class Lease:
 
     def awaited_peers(self) -> list[str]:
         """Returns the peers that have listed events for a catch-up round which this node still lacks."""
-        return [peer for peer, (_, targets) in self._pulls.items() if targets.is_complete and not targets.are_reached]
+        return [peer for peer, (_, targets) in self._pulls.items() if targets.are_awaited]
 
     # --- inputs
 

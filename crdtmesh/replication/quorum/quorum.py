@@ -274,6 +274,11 @@ class Quorum:
         self.coordinator.on_due(number, now_ns=self._kernel.now_ns)
         self._handoff.on_due(number)
 
+    def awaited_peers(self) -> list[str]:
+        """Returns the linked peers whose events a catch-up waits for, so that anti-entropy must not back off."""
+        awaited = {*self.lease.awaited_peers(), *self.recovery.awaited_peers(), *self._handoff.awaited_peers()}
+        return [peer for peer in self._kernel.outbox.peers if peer in awaited]
+
     def ask_again(self) -> None:
         """Repeats the catch-up requests whose responses are incomplete."""
         self.recovery.ask_again()

@@ -191,6 +191,10 @@ class Recovery:
             found |= silent
         return found - self._voters.non_voters()
 
+    def awaited_peers(self) -> list[str]:
+        """Returns the peers that have listed events which this node must still fetch to catch up."""
+        return [peer for peer, targets in self._targets.items() if targets.are_awaited]
+
     def begin_again(self) -> None:
         """Restarts the catch-up, because this node was removed as a voter while away and may lack confirmed writes."""
         self.follow()  # update the request's list id first; peers never respond under an outdated list
@@ -342,6 +346,8 @@ class Recovery:
         If the peer is not yet listed as a voter or non-voter, its name is stored on disk, because it may turn out to be
         a voter.
         """
+        if peer in self._targets and self._targets[peer].is_complete:
+            del self._targets[peer]  # the peer may have lost its disk, and with it the only copy of the listed events
         if peer not in self.unlisted | self._voters.of(MESH_SYSTEM) | self._voters.non_voters():
             self.unlisted |= {peer}
             self._store()

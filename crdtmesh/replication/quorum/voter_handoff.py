@@ -107,6 +107,11 @@ class VoterHandoff:
             self._ask(peer, pull)
         return peer in pull.reached
 
+    def awaited_peers(self) -> list[str]:
+        """Returns the peers that have listed events which this node must still fetch before a removal."""
+        requests = [request for request in (self._own, *self._pulls.values()) if request is not None]
+        return [peer for request in requests for peer, targets in request.targets.items() if targets.are_awaited]
+
     # --- responses from peers
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:

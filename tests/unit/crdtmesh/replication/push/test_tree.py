@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from crdtmesh.crdts.core.codec import Reader
 from crdtmesh.replication import messages
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
-from crdtmesh.replication.outputs import Committed, EntryKey
+from crdtmesh.replication.outputs import Committed, EntryKey, ReadAt
 from crdtmesh.replication.push import tree as relay
 from crdtmesh.replication.push.tree import tree_neighbours
 from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add, connected, increment, kind_of
@@ -299,6 +299,20 @@ def test_catch_up_for_durable_work_does_not_wait_for_backed_off_rounds() -> None
     number = lease.begin_catch_up()
     run_for(mesh, 6)
     assert lease.has_caught_up_with(number, ["a"])
+
+
+def test_catch_up_before_a_removal_does_not_wait_for_backed_off_rounds() -> None:
+    mesh = backed_off_with_a_lost_push()
+    mesh["b"].replica.take_over("handoff", timeout_ns=10 * SECOND_NS, now_ns=mesh.now_ns)
+    run_for(mesh, 6)
+    assert ["handoff"] == [event.ticket for event in mesh["b"].of(ReadAt)]
+
+
+def test_recovery_of_a_voter_does_not_wait_for_backed_off_rounds() -> None:
+    mesh = backed_off_with_a_lost_push()
+    mesh["b"].replica._quorum.recovery.begin_again()
+    run_for(mesh, 6)
+    assert mesh["b"].replica.is_reconciled
 
 
 def test_a_negative_interval_is_refused() -> None:
