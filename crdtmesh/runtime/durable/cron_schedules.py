@@ -82,6 +82,7 @@ class CronSchedules:
         is_offered: returns whether any node has a host of an actor.
         redeclare: requests another call of `declare` for an actor, which happens only if this node owns the actor.
             Returns False if the actor is stopped.
+        arm: is called when something may be due earlier.
 
     Attributes:
         problems: by schedule, why its last write failed or its due occurrence cannot be claimed.
@@ -96,6 +97,7 @@ class CronSchedules:
         owns: Callable[[ActorAddress], bool],
         is_offered: Callable[[ActorAddress], bool],
         redeclare: Callable[[ActorAddress], bool],
+        arm: Callable[[], None],
     ) -> None:
         self._kernel = kernel
         self._schedules = schedules
@@ -103,6 +105,7 @@ class CronSchedules:
         self._owns = owns
         self._is_offered = is_offered
         self._redeclare = redeclare
+        self._arm = arm
         self._known: dict[ActorAddress, dict[EntryKey, CachedSchedule]] = {}
         self._buckets: dict[EntryKey, CachedBucket] = {}
         # A bucket is a register with the progress of many schedules. `_ready` has the buckets that need a write,
@@ -285,9 +288,14 @@ class CronSchedules:
         done: Callable[[CallFailure | str], None],
     ) -> None:
         """Replaces the value of a register by compare-and-set, atomically with outbox calls."""
+
+        def ended(answer: CallFailure | str) -> None:
+            done(answer)
+            self._arm()  # `done` may have scheduled a retry, and a failed write causes no other event
+
         operations = (Operation("compare_and_set", (before, after)),)
         update = Update(key, operations, timeout_ms=CLAIM_TIMEOUT_MS, wants_value=False)
-        self._workflows.change(update, tuple(outbox_calls), now_ns=self._kernel.now_ns, done=done)
+        self._workflows.change(update, tuple(outbox_calls), now_ns=self._kernel.now_ns, done=ended)
 
     def _failed(self, key: EntryKey, schedule: CronSchedule | None, failure: CallFailure) -> None:
         """Reports that a write for a cron schedule has failed, and rechecks the schedule after `TRANSIENT_DELAY_MS`."""

@@ -133,6 +133,7 @@ class Scheduler:
             owns=router.owns,
             is_offered=lambda actor: instances.hosts.has_host(actor) or bool(instances.remote_offers.nodes(actor)),
             redeclare=self._redeclare,
+            arm=self._arm,
         )
         self.projections = Projections(
             kernel, self.schedules, workflows, activations=activations, owns=self._runs_work_of, arm=self._arm

@@ -18,7 +18,7 @@ from crdtmesh.runtime.durable.cron_progress import (
     read_bucket,
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
-from crdtmesh.runtime.durable.cron_schedules import ORPHAN_TIMEOUT_NS
+from crdtmesh.runtime.durable.cron_schedules import CLAIM_TIMEOUT_MS, ORPHAN_TIMEOUT_NS
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.scheduled_calls import RECHECK_NS, ScheduledCalls
 from crdtmesh.runtime.errors import ErrorCode, Outcome
@@ -27,7 +27,8 @@ from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.linearizable_registers import found_in
 from crdtmesh.runtime.state.opaque_state import current
 from tests.unit.crdtmesh.runtime.durable.test_scheduler import restart
-from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition
+from tests.unit.crdtmesh.runtime.durable.test_stand_ins import two_voters
+from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition, run
 
 MINUTE_MS = 60_000
 DAY_MS = 24 * 60 * MINUTE_MS
@@ -400,3 +401,18 @@ def test_schedule_ends_if_its_instance_is_deleted_while_the_schedule_is_being_cr
     node.sync()
     after(node, 10_000)
     assert [] == list(node.runtime.crons)
+
+
+def test_failed_claim_is_retried_soon_on_an_idle_node(monkeypatch) -> None:
+    a, b = two_voters()
+    for node in (a, b):
+        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
+    run(MINUTE_MS - a.wall_ms % MINUTE_MS, a, b)
+    host = a.connect(reporting())
+    run(MINUTE_MS - 1_000, a, b)
+    with monkeypatch.context() as patch:  # the claim's requests are lost, but the lease is renewed
+        patch.setattr(a.replica._quorum.coordinator._sender, "read", lambda peer, read: None)
+        run(CLAIM_TIMEOUT_MS + 2_000, a, b)
+    assert a.runtime.crons.problems
+    run(10_000, a, b)
+    assert 1 == ticks(host)
