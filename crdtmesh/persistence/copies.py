@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
 from crdtmesh.persistence.base import StoreMeta
-from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse
+from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, StoreUnusable
 from crdtmesh.persistence.memory import check_format
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, RowCodec, StorageKeys
 from crdtmesh.persistence.sqlite import SqliteSnapshot
-from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of, read_meta
+from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of, not_opened, read_meta
 
 
 class Copied(NamedTuple):
@@ -124,6 +124,20 @@ class _FileSnapshot(SqliteSnapshot):
             raise StoreInUse(f"{self._path} was opened by its node meanwhile; try again")
 
 
+def _begin_read(path: Path, options: str) -> tuple[sqlite3.Connection, dict[str, str]]:
+    """Opens a store with these URI options. Returns a connection in a read transaction, and the meta table."""
+    with contextlib.ExitStack() as on_failure:
+        try:
+            reader = sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, isolation_level=None)
+            on_failure.callback(reader.close)
+            reader.execute("BEGIN")
+            values = dict(reader.execute("SELECT name, value FROM meta"))
+        except sqlite3.DatabaseError as error:
+            raise not_opened(path, error) from error
+        on_failure.pop_all()
+    return reader, values
+
+
 @contextlib.contextmanager
 def file_source(path: Path) -> Iterator[Source]:
     """Opens a SQLite store, in use or not, or a backup.
@@ -131,17 +145,22 @@ def file_source(path: Path) -> Iterator[Source]:
     Raises:
         CorruptRecord: the file is not a store, or is damaged.
         StoreTooNew, StoreTooOld: it has an unsupported format.
+        StoreUnusable: the disk does not allow reading it.
     """
     meta = read_meta(path)
     check_format(meta, where=str(path))
     # Without a write-ahead log, no process has the store open. Opening it as immutable creates no files next to it.
     is_at_rest = not log_of(path).exists()
-    mode = "mode=ro&immutable=1" if is_at_rest else "mode=ro"
-    reader = sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True, isolation_level=None)
     try:
-        reader.execute("BEGIN")
+        reader, values = _begin_read(path, "mode=ro&immutable=1" if is_at_rest else "mode=ro")
+    except StoreUnusable:
+        if is_at_rest:
+            raise
+        # A full disk has no space for the log's index file. With `readonly_shm`, SQLite builds the index in memory,
+        # and still takes the locks that protect the read from a node that starts meanwhile.
+        reader, values = _begin_read(path, "mode=ro&readonly_shm=1")
+    try:
         # A running node may have raised the format or changed the keys since `read_meta`.
-        values = dict(reader.execute("SELECT name, value FROM meta"))
         meta = replace(meta, format_version=int(values["format_version"]), encryption=values.get("encryption", ""))
         yield Source(meta, _FileSnapshot(reader, path, was_at_rest=is_at_rest), str(path))
     except sqlite3.DatabaseError as error:

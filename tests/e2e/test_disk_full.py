@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.node.data.backups import restore
 from crdtmesh.persistence.base import LogRecord
 from crdtmesh.persistence.errors import StoreUnusable
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
@@ -152,6 +153,26 @@ def test_a_store_on_a_full_disk_is_not_taken_for_a_broken_one(small_disk: Path) 
     filling.unlink()
 
     store = _store(small_disk / "a")
+    store.open()
+    assert [LogRecord(b"kept")] == list(store.load())
+    store.close()
+
+
+async def test_backup_succeeds_after_a_start_failed_on_a_full_disk(small_disk: Path, tmp_path: Path) -> None:
+    of = ("--name", "a", "--cluster", "c")
+    store = _store(small_disk / "a")
+    store.open()
+    store.write(1, [LogRecord(b"kept")])
+    store.close()
+    _fill(small_disk)
+    with pytest.raises(StoreUnusable):
+        _store(small_disk / "a").open()
+
+    rescued = await crdtmesh("backup", str(tmp_path / "file"), *of, "--data-dir", str(small_disk / "a"))
+
+    assert (0, "") == (rescued.code, rescued.err)
+    restore(tmp_path / "file", tmp_path / "restored", node="a", cluster="c")
+    store = _store(tmp_path / "restored")
     store.open()
     assert [LogRecord(b"kept")] == list(store.load())
     store.close()
