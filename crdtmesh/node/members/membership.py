@@ -25,6 +25,7 @@ from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lags import QUERY, Lags
 from crdtmesh.node.members.own_address import addresses, guess_address, successor
 from crdtmesh.node.members.remembered_peers import RememberedPeers
+from crdtmesh.node.members.retrying_mdns import RetryingMdns
 from crdtmesh.node.mesh_tag import TAG, MeshTag, decode
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.warnings.member_warnings import MemberWarnings
@@ -294,7 +295,10 @@ class Membership:
         self._heard_ns[name] = max(at_ns, self._heard_ns.get(name, 0))
 
     async def _monitor(self) -> None:
-        """Periodically announces changes of this node's address, and of whether it counts toward quorum."""
+        """Periodically announces changes of this node's address, and of whether it counts toward quorum.
+
+        It also retries a failed restart of mDNS.
+        """
         interface: str | None = None
         while True:
             if self._config.advertise is None:
@@ -304,6 +308,9 @@ class Membership:
                     interface = known.get(self._agent.local.endpoint.host, interface)
                     await self._update_address(successor(self._agent.local.endpoint.host, interface, known))
             await asyncio.sleep(OWN_CHECK_S)
+            for discovery in self._discoveries:
+                if isinstance(discovery, RetryingMdns):
+                    await discovery.retry()
             # Most nodes have caught up before the first check, so their gossip tag never changes.
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
@@ -339,7 +346,7 @@ def _agent_config(
     discoveries: tuple[gossip.Discovery, ...] = ()
     if config.discovery == "mdns":
         interfaces = () if bind.is_unspecified else ("127.0.0.1",) if bind.is_loopback else (config.bind,)
-        discoveries = (gossip.MdnsDiscovery(interfaces),)
+        discoveries = (RetryingMdns(interfaces),)
     contacts = tuple(gossip.Endpoint(*split_address("join", address)) for address in config.join)
     if config.discovery == "dns":
         discoveries, contacts = (gossip.DnsDiscovery(contacts),), ()

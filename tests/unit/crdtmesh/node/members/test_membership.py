@@ -135,3 +135,39 @@ async def test_failed_background_task_is_logged_at_once_and_does_not_prevent_the
     assert "task.failed" in logged
     assert "ZeroDivisionError" in logged
     assert ["left"] == [member.state for member in node.members({})]
+
+
+async def test_mdns_is_retried_if_its_restart_at_a_new_address_failed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    announced: list[str] = []
+    warnings: list[list[str]] = []
+    restarted = asyncio.Event()
+
+    async def start(self: gossip.MdnsDiscovery, announcement: gossip.Announcement, on_candidate: Any) -> None:
+        announced.append(announcement.endpoint.host)
+        if len(announced) in (2, 3):
+            raise gossip.GossipError("no such interface")
+        if len(announced) == 4:
+            warnings.append(node.warnings((), linked=()))
+            restarted.set()
+
+    monkeypatch.setattr(gossip.MdnsDiscovery, "start", start)
+    monkeypatch.setattr(membership, "OWN_CHECK_S", 0)
+    monkeypatch.setattr(membership, "guess_address", lambda version: "127.0.0.1")
+    monkeypatch.setattr(membership, "successor", lambda *_: "127.0.0.2")
+    config = NodeConfig(
+        name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, bind="0.0.0.0", insecure=True
+    )
+    node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
+    await node.start()
+    try:
+        await asyncio.wait_for(restarted.wait(), 5)
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+        assert ["127.0.0.1", "127.0.0.2", "127.0.0.2", "127.0.0.2"] == announced
+        assert [[True]] == [["no such interface" in each for each in shown] for shown in warnings]
+        assert [] == node.warnings((), linked=())
+    finally:
+        await node.aclose()
