@@ -50,6 +50,7 @@ async def test_views_are_answered_by_a_node_without_a_host(nodes, tmp_path):
 
         assert await eventually(lambda: shows("/all", [4, 2]))
         assert ([3], 400) == (await get("/all", page="2"), await get("/all", page="0"))
+        assert [4, 2, 3] == await get("/all", **{"page-size": "3"})
         assert b"\x0a\x05\x0a\x01b\x10\x02" == await channel.unary_unary("/depot.StockList/One")(b"\x0a\x01b")
         invoked = await crdtmesh(
             "invoke", "depot/StockList", "One", '{"sku": "c"}', "--format", "json", endpoint=b.grpc

@@ -76,16 +76,20 @@ def document(transcoding: Transcoding, methods: Mapping[str, MethodDescriptor], 
     schemas = _Schemas()
     paths: dict[str, dict[str, Any]] = {}
     shapes: dict[str, str] = {}
+    paging = {view.method: _paging_headers(view.page_size) for view in transcoding.views.views if view.page_size}
     for binding in transcoding.bindings:
         path, parameters = _path(binding)
         # OpenAPI treats paths that differ only in parameter names as one path. The first path's names are used.
         path = shapes.setdefault(_PARAMETER.sub("{}", path), path)
         parameters = [{**each, "name": name} for name, each in zip(_PARAMETER.findall(path), parameters, strict=True)]
+        parameters += paging.get(binding.method.full_name, ())
         for verb in _ANY_VERB if binding.verb == "*" else {binding.verb.lower()} & _VERBS:
             paths.setdefault(path, {}).setdefault(verb, _bound(binding, parameters, verb, schemas))
     for path, method in methods.items():
         if not method.client_streaming and not method.server_streaming:
             operation = _operation(method, f"{method.full_name}.connect")
+            if method.full_name in paging:
+                operation["parameters"] = paging[method.full_name]
             # The body is required: without one, clients send no content type, which identifies a Connect call.
             operation["requestBody"] = {**_content(schemas.of(method.input_type)), "required": True}
             operation["responses"] = _responses(method, schemas.of(method.output_type))
@@ -208,6 +212,21 @@ def _bound(binding: Binding, parameters: Iterable[dict[str, Any]], verb: str, sc
             method, {"anyOf": [schema, {"type": "null"}]} if field.has_presence else schema
         )
     return operation
+
+
+def _paging_headers(page_size: int) -> list[dict[str, Any]]:
+    """Returns the header parameters that select a page of a view with this default page size."""
+    # The node also accepts `page_size`, but proxies such as nginx drop headers with an underscore.
+    headers = (("page", "the number of the page", 1), ("page-size", "the number of rows in a page", page_size))
+    return [
+        {
+            "name": name,
+            "in": "header",
+            "description": description,
+            "schema": {"type": "integer", "minimum": 1, "default": default},
+        }
+        for name, description, default in headers
+    ]
 
 
 def _operation(method: MethodDescriptor, name: str) -> dict[str, Any]:

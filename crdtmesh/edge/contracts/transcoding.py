@@ -95,9 +95,12 @@ class Binding:
         return OWN_PATHS.get(self.template.text.removeprefix(OWN_PREFIX)) == self.verb
 
     @property
-    def has_nested_body(self) -> bool:
-        """Whether `body` names a nested field, which `google/api/http.proto` does not allow."""
-        return "." in self.body
+    def nesting_error(self) -> str:
+        """A message if `body` or `response_body` is nested, which `google/api/http.proto` forbids; otherwise empty."""
+        for option, field in (("body", self.body), ("response_body", self.response_body)):
+            if "." in field:
+                return f"{option} must name a top-level field, got {field!r}"
+        return ""
 
     @property
     def takes_bytes(self) -> bool:
@@ -169,7 +172,7 @@ class Transcoding:
         self.files = [file.SerializeToString() for file in files.file]
         self.views = declarations_of(self.pool, self.services, self._option)
         self.unserved = dict(self._unserved(bindings))
-        others = (binding for binding in bindings if not (binding.is_nodes or binding.has_nested_body))
+        others = (binding for binding in bindings if not (binding.is_nodes or binding.nesting_error))
         self.bindings = sorted(others, key=lambda each: (each.template.generality, _ORDER.get(each.verb, 1)))
         _check_paths(self.bindings)
 
@@ -370,8 +373,8 @@ class Transcoding:
             if binding.is_nodes:
                 words = f"its HTTP path: {binding.verb} {binding.template.text} is the node's own"
                 yield binding.method.full_name, words
-            elif binding.has_nested_body:
-                yield binding.method.full_name, f"its HTTP path: body must name a top-level field, got {binding.body!r}"
+            elif binding.nesting_error:
+                yield binding.method.full_name, f"its HTTP path: {binding.nesting_error}"
         for service in self.services:
             actor = self._option(service, _ACTOR)
             follows_nobody = actor is not None and actor.kind == Kind.PROJECTION and not actor.subjects

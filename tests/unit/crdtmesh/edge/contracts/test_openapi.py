@@ -180,3 +180,46 @@ def test_path_with_a_nested_body_field_is_reported_as_not_served(tmp_path: Path)
 
     assert ["/Hall/Take"] == [*printed(tmp_path)["paths"]]
     assert "top-level field" in files.unserved["Hall.Take"]
+
+
+def test_path_with_a_nested_response_body_is_reported_as_not_served(tmp_path: Path) -> None:
+    files = contract(tmp_path, 'get: "/row" response_body: "seat.row" additional_bindings { get: "/place" }')
+
+    assert files.find("GET", "/row") is None
+    assert ["/place", "/Hall/Take"] == [*printed(tmp_path)["paths"]]
+    assert "response_body must name a top-level field, got 'seat.row'" in files.unserved["Hall.Take"]
+
+
+VIEWS = """
+syntax = "proto3";
+import "google/api/annotations.proto";
+import "spawn/actors/extensions.proto";
+message Item { string name = 1; }
+message Items { repeated Item items = 1; }
+service Stock {
+  option (spawn.actors.actor) = { kind: PROJECTION, stateful: true, state_type: ".Item" };
+  rpc All(Item) returns (Items) {
+    option (spawn.actors.view) = { query: "SELECT * FROM stock", map_to: "items", page_size: 25 };
+    option (google.api.http) = { get: "/all" };
+  }
+  rpc First(Item) returns (Items) {
+    option (spawn.actors.view) = { query: "SELECT * FROM stock LIMIT 1", map_to: "items" };
+    option (google.api.http) = { get: "/first" };
+  }
+  rpc Note(Item) returns (Item);
+}
+"""
+
+
+def test_paging_headers_are_documented_for_views_without_their_own_limit(tmp_path: Path) -> None:
+    (tmp_path / "stock.proto").write_text(VIEWS)
+    found = printed(tmp_path)
+
+    validate(found)
+    defaults = {
+        path: {each["name"]: each["schema"]["default"] for each in call.get("parameters", ()) if each["in"] == "header"}
+        for path, verbs in found["paths"].items()
+        for call in verbs.values()
+    }
+    paging = {"page": 1, "page-size": 25}
+    assert {"/all": paging, "/Stock/All": paging, "/first": {}, "/Stock/First": {}, "/Stock/Note": {}} == defaults
