@@ -124,6 +124,32 @@ async def test_a_token_that_is_not_known_is_named(typescript: Path, tmp_path: Pa
         await guarded.nodes.kill()
 
 
+DISTRUSTING = """
+import { actor, connect, Stateless } from 'crdtmesh'
+const mesh = connect({ addresses: process.argv[2], timeout: 3_600 })
+const calls = [mesh.state('home/n').get(), mesh.actor('home/n').add(), mesh.serve('home', actor('n', Stateless, {}))]
+for (const { reason } of await Promise.allSettled(calls)) console.log(reason.code, reason.outcome, reason.message)
+mesh.close()
+"""
+
+
+async def test_untrusted_certificate_is_named_before_the_timeout(typescript: Path, tmp_path: Path) -> None:
+    guarded = Guarded(Nodes(tmp_path))
+    (typescript / "distrusting.js").write_text(DISTRUSTING)
+    program = None
+    try:
+        await guarded.start()
+        program = await _start(["node", "distrusting.js", guarded.endpoint], typescript)
+        expected = f"not_connected not_applied the certificate of the node at {guarded.endpoint} is not trusted"
+        for _ in range(3):
+            assert (await _line(program)).decode().startswith(expected)
+        assert 0 == await asyncio.wait_for(program.wait(), ANSWER_TIMEOUT_S)
+    finally:
+        if program is not None and program.returncode is None:
+            program.kill()
+        await guarded.nodes.kill()
+
+
 HOST_IN_TYPESCRIPT = """
 import { readFileSync } from 'node:fs'
 import { actor, connect, Stateless } from 'crdtmesh'

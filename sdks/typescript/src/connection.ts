@@ -1,6 +1,6 @@
 /** The connection to one address, and unary calls over it. */
 import { connect as connectTcp, isIP } from 'node:net'
-import { connect as connectTls } from 'node:tls'
+import { connect as connectTls, type TLSSocket } from 'node:tls'
 import {
   create,
   type DescMessage,
@@ -13,7 +13,7 @@ import {
 import type { Transport } from '@connectrpc/connect'
 import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node'
 import { Batching } from './batching.js'
-import { MeshError, notApplied, statusError, trailerError } from './errors.js'
+import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
 import { isOlder, VERSION } from './version.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
@@ -55,10 +55,7 @@ export class Connection {
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 }
     this.#open = () =>
       new Http2SessionManager(baseUrl, pings, {
-        createConnection: () =>
-          isSecure
-            ? connectTls({ ...target, servername: SERVER_NAME, ca: credentials.authority, ALPNProtocols: ['h2'] })
-            : connectTcp(target),
+        createConnection: () => (isSecure ? connectSecurely(address, credentials) : connectTcp(target)),
       })
     this.renew()
   }
@@ -122,6 +119,14 @@ export class Connection {
       throw notApplied('old_node', `the node at ${this.address} is older than this SDK (${VERSION}); ${advice}`)
     }
   }
+}
+
+/** Opens a TLS connection. If the node's certificate is rejected, the calls on it fail with `Untrusted`. */
+function connectSecurely(address: string, { authority }: Credentials): TLSSocket {
+  const socket = connectTls({ ...targetOf(address), servername: SERVER_NAME, ca: authority, ALPNProtocols: ['h2'] })
+  return socket.once('error', (error) => {
+    if (socket.authorizationError) markUntrusted(error, address)
+  })
 }
 
 /** Rounds a timeout for a gRPC header, which has no fractions. */

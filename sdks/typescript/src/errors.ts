@@ -34,6 +34,23 @@ export class UnknownJob extends MeshError {
   }
 }
 
+/** The client rejected the node's certificate, so nothing was sent. */
+export class Untrusted extends MeshError {
+  constructor(address: string, reason: string) {
+    const advice = "`authority` must be the certificate of the cluster's authority"
+    const message = `the certificate of the node at ${address} is not trusted: ${reason}; ${advice}`
+    super('not_connected', 'not_applied', message)
+  }
+}
+
+/** The socket errors that rejected a certificate. OpenSSL has dozens of codes for that, so they are not listed. */
+const untrusted = new WeakMap<Error, Untrusted>()
+
+/** Makes `statusError` return `Untrusted` for the calls that this socket error fails. */
+export function markUntrusted(error: Error, address: string): void {
+  untrusted.set(error, new Untrusted(address, error.message))
+}
+
 const REFUSAL_CHARS_MAX = 1_024 // the longest refusal that a node forwards
 
 /**
@@ -91,6 +108,10 @@ export function failureOf(code: ErrorCode, outcome: WireOutcome, message: string
 /** Converts the error of a gRPC call. Without the node's error code in the trailers, it came from gRPC itself. */
 export function statusError(reason: unknown): MeshError {
   if (reason instanceof MeshError) return reason
+  for (let cause = reason; cause instanceof Error; cause = cause.cause) {
+    const rejection = untrusted.get(cause)
+    if (rejection) return rejection
+  }
   const status = ConnectError.from(reason)
   const code = status.metadata.get('crdtmesh-error')
   if (code) return trailerError(code, status.metadata, status.rawMessage)

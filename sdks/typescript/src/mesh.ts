@@ -13,7 +13,7 @@ import { Backoff } from './backoff.js'
 import { Calls } from './calls.js'
 import { Connection, type Credentials } from './connection.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
-import { MeshError as Failure, type MeshError, notApplied } from './errors.js'
+import { MeshError as Failure, type MeshError, notApplied, Untrusted } from './errors.js'
 import type { ActorName } from './handles.js'
 import { type HistoryEvent, type HistoryOptions, history } from './history.js'
 import { Host } from './host.js'
@@ -426,8 +426,10 @@ export class Mesh implements Transport {
       const hasServed = await this.#serve(this.nodes[attempt % this.nodes.length] as Connection).catch((error) => {
         this.#calls.streamLost(error.message)
         this.#absence = `: ${error.message}`
-        // Only rejections in the first round are final. Later ones may be due to a rolling upgrade.
-        if (['old_node', 'forbidden'].includes(error.code) && refusals === attempt) refusals++
+        // Only rejections in the first round are final. Later ones may be due to a rolling upgrade, or to a rotation
+        // of certificates.
+        const isRejection = error instanceof Untrusted || ['old_node', 'forbidden'].includes(error.code)
+        if (isRejection && refusals === attempt) refusals++
         if (refusals === this.nodes.length) this.#end(error)
         return false
       })
