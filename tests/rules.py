@@ -123,7 +123,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/durable/scheduler.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
+            "tests/unit/crdtmesh/runtime/durable/test_delayed_calls.py::test_delayed_call_runs_at_one_node_and_outlives_the_node_that_accepted_it"
         ),
     ),
     Row(
@@ -134,7 +134,7 @@ ROWS: Final = (
         ),
         "crdtmesh/runtime/durable/timers.py",
         (
-            "tests/unit/crdtmesh/runtime/durable/test_scheduler.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
+            "tests/unit/crdtmesh/runtime/durable/test_timer_calls.py::test_timer_of_a_replicated_state_fires_only_at_its_owner"
         ),
     ),
     Row(

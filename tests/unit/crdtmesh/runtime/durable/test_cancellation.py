@@ -4,9 +4,9 @@ import pytest
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA, CANCEL_ACTION
 from crdtmesh.runtime.messages import Call, CallExtra, TurnEffects
+from tests.unit.crdtmesh.runtime.durable.helpers import restart
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.durable.test_cron_schedules import after, agreeing
-from tests.unit.crdtmesh.runtime.durable.test_scheduler import restart
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, STOCK, TYPE_URL, Node, definition
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 

@@ -26,7 +26,7 @@ from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.state.linearizable_registers import found_in
 from crdtmesh.runtime.state.opaque_state import current
-from tests.unit.crdtmesh.runtime.durable.test_scheduler import restart
+from tests.unit.crdtmesh.runtime.durable.helpers import restart
 from tests.unit.crdtmesh.runtime.durable.test_stand_ins import two_voters
 from tests.unit.crdtmesh.runtime.mesh import CALLER, ECHO, MS_NS, SYSTEM, TYPE_URL, Host, Node, definition, run
 

@@ -3,7 +3,7 @@
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later
+from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later
 from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node, definition, link, link_voters, run, unlink
 
 QUEUE = f"{SYSTEM}\x1f{ECHO.name}"

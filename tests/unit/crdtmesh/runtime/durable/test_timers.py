@@ -5,7 +5,7 @@ import heapq
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Kind
 from crdtmesh.runtime.durable import timer_registry, timers
-from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, ticking
+from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, ticking
 from tests.unit.crdtmesh.runtime.mesh import SYSTEM, Node
 
 

@@ -7,9 +7,9 @@ from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import stored_call
+from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
-from tests.unit.crdtmesh.runtime.durable.test_scheduler import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
