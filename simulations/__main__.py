@@ -23,7 +23,7 @@ from simulations.runs.record import record_command
 from simulations.runs.results import ResultFile, origin
 from simulations.runs.run import RunOptions, RunResult, plan_of, simulate
 from simulations.runs.seed_range import SeedRange
-from simulations.runs.workers import Orders, cores, run_seeds
+from simulations.runs.workers import WorkerOptions, cores, run_seeds
 
 EXIT_FAILURES: Final = 1
 EXIT_INTERRUPTED: Final = 130
@@ -31,9 +31,9 @@ DEFAULT_TRACES: Final = Path("simulation-traces")
 
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)
 _FOLDER: Final = click.Path(file_okay=False, path_type=Path)
-_REQUIRE_HELP: Final = "Fail, too, if no seed reached some marker, or met some kind of fault."
+_REQUIRE_HELP: Final = "Also fail if a marker or a kind of fault occurred in no seed."
 _PROMISES_HELP: Final = "Check these with black-box clients, such as one_order; all, or several with commas."
-_REPEAT_HELP: Final = "Seeds that this divides are run again in another process; 0 for none."
+_REPEAT_HELP: Final = "Rerun seeds that are multiples of this in another process; 0 for none."
 
 
 @click.group()
@@ -49,8 +49,8 @@ def main() -> None:
 @click.option("--promises", default="", metavar="NAMES", help=_PROMISES_HELP)
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-@click.option("--until-failure", is_flag=True, help="Begin no more seeds once one has failed.")
-@click.option("--budget", type=click.FloatRange(min=0), default=None, help="Begin no more after so many real seconds.")
+@click.option("--until-failure", is_flag=True, help="Start no new seed after the first failure.")
+@click.option("--budget", type=click.FloatRange(min=0), default=None, help="Start no new seed after this many seconds.")
 @click.option("--resume", type=_FILE, default=None, help="Keep results in this file, and resume from its contents.")
 @click.option("--repeat-every", type=click.IntRange(min=0), default=10, show_default=True, help=_REPEAT_HELP)
 @click.option("--traces", type=_FOLDER, default=DEFAULT_TRACES, show_default=True, help="Where failing seeds go.")
@@ -76,22 +76,24 @@ def run(  # noqa: PLR0913 - one parameter for each option of the command
     trace: bool,
 ) -> None:
     """Runs seeds and checks the guarantees."""
-    orders = Orders(repeat_every=repeat_every, traces=traces, all_traces=save_traces)
-    how = RangeOptions(jobs=jobs or cores(), orders=orders, until_failure=until_failure, budget_s=budget)
+    worker_options = WorkerOptions(repeat_every=repeat_every, traces=traces, all_traces=save_traces)
+    how = RangeOptions(
+        jobs=jobs or cores(), worker_options=worker_options, until_failure=until_failure, budget_s=budget
+    )
     try:
         options = RunOptions(seconds=seconds, nodes=nodes, actors=actors, promises=promises)
-        kept = ResultFile(resume, origin(options)) if resume is not None else None
+        result_file = ResultFile(resume, origin(options)) if resume is not None else None
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     runner = _traced(options, to_stderr=as_json) if trace else _spread(options, how)
-    report, is_interrupted = run_range(seeds, options, how, runner=runner, kept=kept)
+    report, is_interrupted = run_range(seeds, options, how, runner=runner, result_file=result_file)
     click.echo(json.dumps(report.as_dict()) if as_json else report.as_text())
     if is_interrupted:
         sys.exit(EXIT_INTERRUPTED)
-    if require_all and report.is_tame:
+    if require_all and report.has_coverage_gaps:
         missing = ", ".join([*report.never_reached, *report.never_happened])
-        click.echo(f"no seed reached or met: {missing}; make a drawn fault or workload stronger, or run more", err=True)
-    if report.failed or (require_all and report.is_tame):
+        click.echo(f"no seed covered: {missing}; strengthen a fault or workload, or run more seeds", err=True)
+    if report.failed or (require_all and report.has_coverage_gaps):
         sys.exit(EXIT_FAILURES)
 
 
@@ -124,7 +126,9 @@ for command in (*COMMANDS, pace_command, record_command, show):
 
 
 def _spread(options: RunOptions, how: RangeOptions) -> Runner:
-    return lambda seeds, may_begin: run_seeds(seeds, options, jobs=how.jobs, orders=how.orders, may_begin=may_begin)
+    return lambda seeds, may_begin: run_seeds(
+        seeds, options, jobs=how.jobs, worker_options=how.worker_options, may_begin=may_begin
+    )
 
 
 def _traced(options: RunOptions, *, to_stderr: bool) -> Runner:

@@ -17,7 +17,7 @@ from simulations.clients.history import History
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 
-LOOK_NS: Final = 200 * MILLISECOND_NS
+POLL_NS: Final = 200 * MILLISECOND_NS
 
 # How long two activations may overlap after their nodes agree on the actor's hosts. A lagging event loop needs a few
 # iterations to react.
@@ -29,16 +29,16 @@ View = tuple[str, ...]
 class ActivationSampler:
     """Watches the activations of one run."""
 
-    def __init__(self, mesh: Nodes, *, scheduler: Scheduler, book: ActorHistory, history: History) -> None:
+    def __init__(self, mesh: Nodes, *, scheduler: Scheduler, actor_history: ActorHistory, history: History) -> None:
         self._mesh = mesh
         self._scheduler = scheduler
-        self._book = book
+        self._actor_history = actor_history
         self._history = history
         # For each actor and set of nodes where it is active: their common view of its hosts, and since when they agree.
         self._equal_since: dict[tuple[str, tuple[str, ...]], tuple[View, int]] = {}
-        scheduler.after(LOOK_NS, self._look)
+        scheduler.after(POLL_NS, self._sample)
 
-    def _look(self) -> None:
+    def _sample(self) -> None:
         found: dict[ActorAddress, dict[str, View]] = {}
         for name, node in self._mesh.nodes.items():
             for address, view in active(node):
@@ -46,10 +46,10 @@ class ActivationSampler:
         still: dict[tuple[str, tuple[str, ...]], tuple[View, int]] = {}
         for address, views in found.items():
             if len(views) > 1:
-                self._book.overlapped_ns += LOOK_NS
+                self._actor_history.overlapped_ns += POLL_NS
                 self._judge(address.name, views, still)
         self._equal_since = still
-        self._scheduler.after(LOOK_NS, self._look)
+        self._scheduler.after(POLL_NS, self._sample)
 
     def _judge(
         self, name: str, views: Mapping[str, View], still: dict[tuple[str, tuple[str, ...]], tuple[View, int]]
@@ -61,9 +61,9 @@ class ActivationSampler:
         known = self._equal_since.get((name, nodes))
         since_ns = known[1] if known is not None and known[0] == first else now_ns
         still[name, nodes] = (first, since_ns)
-        held_up_ns = sum(self._history.held_up_ns(node, since_ns, now_ns) for node in nodes)
-        if now_ns - since_ns > GRACE_NS + held_up_ns:
-            self._book.overlaps.append(Overlap(name=name, nodes=nodes, at_ns=now_ns))
+        stalled_ns = sum(self._history.stalled_ns(node, since_ns, now_ns) for node in nodes)
+        if now_ns - since_ns > GRACE_NS + stalled_ns:
+            self._actor_history.overlaps.append(Overlap(name=name, nodes=nodes, at_ns=now_ns))
 
 
 def active(node: SimulatedNode) -> list[tuple[ActorAddress, View]]:

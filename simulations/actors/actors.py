@@ -45,7 +45,7 @@ POOL: Final = "pool-0"
 SHELF: Final = "shelf"
 GONG: Final = "gong"
 RING: Final = "ring"
-PEACE: Final = "peace-0"
+RESOLVER: Final = "peace-0"
 CHIME: Final = "chime"
 
 MINUTES_MAX: Final = 3
@@ -68,7 +68,13 @@ LEDGER: Final = "ledger-"
 
 def addresses(plan: ActorPlan) -> list[ActorAddress]:
     """The actors that clients call."""
-    named = [*(f"ledger-{index}" for index in range(plan.ledgers)), DIARY, POOL, PEACE, *[SHELF] * bool(plan.asking)]
+    named = [
+        *(f"ledger-{index}" for index in range(plan.ledgers)),
+        DIARY,
+        POOL,
+        RESOLVER,
+        *[SHELF] * bool(plan.outbox_share),
+    ]
     spawned = [(f"{kind}-{index}", kind) for kind in (CART, CLOCK) for index in range(plan.ledgers)]
     return [*(ActorAddress(SYSTEM, name) for name in named), *(ActorAddress(SYSTEM, *pair) for pair in spawned)]
 
@@ -81,14 +87,14 @@ class ActorHandlers:
         node: str,
         *,
         plan: ActorPlan,
-        book: ActorHistory,
+        actor_history: ActorHistory,
         rng: random.Random,
         scheduler: Scheduler,
         clock: MachineClock,
     ) -> None:
         self.node = node
         self._plan = plan
-        self._book = book
+        self._actor_history = actor_history
         self._rng = rng
         self._scheduler = scheduler
         self._clock = clock
@@ -99,23 +105,23 @@ class ActorHandlers:
         is_shelf = ctx.actor == SHELF
         numbers = [int(text) for text in ctx.state] if is_shelf else ctx.state.get(NUMBERS, [])
         run = TurnRun(
-            ask=number,
+            call_number=number,
             name=ctx.actor,
             node=self.node,
             began_ns=self._scheduler.now_ns,
             wall_ms=self._clock.wall_ms(),
             seen=frozenset(numbers),
         )
-        self._book.runs.append(run)
+        self._actor_history.runs.append(run)
         if rng.random() < plan.turns_waiting:
             await asyncio.sleep(rng.randint(0, plan.handler_ns_max) / SECOND_NS)
         if is_shelf:
             ctx.state.add(str(number))
         else:
             ctx.state[NUMBERS] = [*numbers, number]
-        if (ask := self._book.asks[number]).rings:
+        if (call := self._actor_history.calls[number]).rings:
             due_ms = self._clock.wall_ms() + number % 2 * 1_000
-            ask.rings_ms = max(ask.rings_ms, due_ms)
+            call.rings_ms = max(call.rings_ms, due_ms)
             ctx.effect(GONG, RING, number, at=datetime.fromtimestamp(due_ms / 1_000, UTC))
         if rng.random() < plan.turns_failing:
             raise HandlerFailed("drawn")
@@ -123,7 +129,7 @@ class ActorHandlers:
 
     def beat(self, name: str) -> None:
         """Records that a timer fired."""
-        self._book.beats.append(TimerRun(name=name, node=self.node, at_ns=self._scheduler.now_ns))
+        self._actor_history.timer_runs.append(TimerRun(name=name, node=self.node, at_ns=self._scheduler.now_ns))
 
     def declare(self, system: System, plan: ActorPlan) -> None:
         """Declares the actors on a host."""
@@ -139,7 +145,7 @@ class ActorHandlers:
             def ring(self, ctx: Context[Any], number: int) -> None:
                 ctx.state[NUMBERS] = [*ctx.state.get(NUMBERS, []), number]
 
-        class Peace(Ledger):
+        class Resolver(Ledger):
             @action
             def resolve(self, ctx: Context[Any], loser: dict[str, Any]) -> None:
                 numbers = ctx.state.get(NUMBERS, [])
@@ -153,7 +159,7 @@ class ActorHandlers:
         system.actor(*(f"ledger-{index}" for index in range(plan.ledgers)), state=dict, history="90d")(Ledger)
         system.actor(DIARY, state=dict, write="local")(Ledger)
         system.actor(POOL, state=dict, write="local", placement="available")(Ledger)
-        system.actor(PEACE, state=dict)(Peace)
+        system.actor(RESOLVER, state=dict)(Resolver)
         system.actor(CART, state=dict, unnamed=True, history="90d")(Ledger)
         system.actor(CLOCK, state=dict, unnamed=True)(Clock)
 
@@ -167,6 +173,6 @@ class ActorHandlers:
             for expression in ticks:
                 timer(cron=expression)(Chime.strike)
             system.actor(CHIME, state=dict)(Chime)
-        if plan.asking:
+        if plan.outbox_share:
             system.actor(SHELF, state="ORSet")(Ledger)
             system.actor(GONG, state=dict)(Gong)

@@ -11,7 +11,7 @@ from crdtmesh.runtime.messages import CallExtra, ReplyColumns
 from crdtmesh.wire import payloads
 from simulations.actors.actors import NOTE, addresses
 from simulations.actors.history import ActorCall, ActorHistory
-from simulations.clients.history import Outcome, told_by
+from simulations.clients.history import Outcome, outcome_of_failure
 from simulations.clients.thinking import ThinkingClient
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import ActorPlan
@@ -57,10 +57,10 @@ class CallEndpoint:
     def _arrive(self) -> None:
         self._caller = self._node.engine.open_caller(self)
 
-    def submit(self, ask: ActorCall, done: Answered) -> None:
+    def submit(self, call: ActorCall, done: Answered) -> None:
         """Submits a call. `done` is called exactly once, even if the node dies."""
-        self._open[ask.number] = (ask, done)
-        self._node.when_ready(partial(self._begin, ask))
+        self._open[call.number] = (call, done)
+        self._node.when_ready(partial(self._begin, call))
 
     def lost(self) -> None:
         """Ends all open calls with an unknown outcome, because the node's process has ended."""
@@ -72,33 +72,33 @@ class CallEndpoint:
         for number in columns.ids:
             self._complete(number, Outcome.OK, "")
         for failure in columns.failures:
-            self._complete(failure.id, *told_by(failure))
+            self._complete(failure.id, *outcome_of_failure(failure))
 
-    def _begin(self, ask: ActorCall) -> None:
-        self._node.loop.call_soon(self._invoke, ask)
+    def _begin(self, call: ActorCall) -> None:
+        self._node.loop.call_soon(self._invoke, call)
 
-    def _invoke(self, ask: ActorCall) -> None:
-        type_url, payload = payloads.encode(ask.number)
+    def _invoke(self, call: ActorCall) -> None:
+        type_url, payload = payloads.encode(call.number)
         extra = None
-        if ask.operation_id:
-            extra = CallExtra({OPERATION_METADATA: ask.operation_id}, None)
-        elif ask.later_ms:
-            ask.due_ms = self._node.wall_ms() + ask.later_ms
-            extra = CallExtra({}, None, scheduled_ms=ask.due_ms)
-        call = (ask.number, ask.actor, NOTE, type_url, payload, ask.timeout_ms, extra)
-        self._node.engine.woken().invoke(self._caller, [call])
+        if call.operation_id:
+            extra = CallExtra({OPERATION_METADATA: call.operation_id}, None)
+        elif call.delay_ms:
+            call.due_ms = self._node.wall_ms() + call.delay_ms
+            extra = CallExtra({}, None, scheduled_ms=call.due_ms)
+        invocation = (call.number, call.actor, NOTE, type_url, payload, call.timeout_ms, extra)
+        self._node.engine.woken().invoke(self._caller, [invocation])
 
     def _complete(self, number: int, outcome: Outcome, reason: str) -> None:
         entry = self._open.pop(number, None)
         if entry is None:
             return
-        ask, done = entry
+        call, done = entry
         if outcome is Outcome.OK:
-            ask.needed = len(self._node.replica.voters(SYSTEM)) // 2 + 1
-        ask.outcome, ask.reason, ask.completed_ns = outcome, reason, self._scheduler.now_ns
+            call.needed = len(self._node.replica.voters(SYSTEM)) // 2 + 1
+        call.outcome, call.reason, call.completed_ns = outcome, reason, self._scheduler.now_ns
         self._trace.note("answer", self._node.name, number, outcome, reason)
         # Run the client's callback outside this node's loop.
-        self._scheduler.after(0, partial(done, ask))
+        self._scheduler.after(0, partial(done, call))
 
 
 class CallEndpoints:
@@ -115,20 +115,20 @@ class CallEndpoints:
         """Names of all nodes, up or down."""
         return self._mesh.names
 
-    def submit(self, ask: ActorCall, done: Answered) -> None:
+    def submit(self, call: ActorCall, done: Answered) -> None:
         """Passes a call to its node. A node that is down refuses it."""
-        self._trace.note("ask", ask.node, ask.number, ask.actor.name, ask.later_ms)
-        node = self._mesh.nodes.get(ask.node)
+        self._trace.note("ask", call.node, call.number, call.actor.name, call.delay_ms)
+        node = self._mesh.nodes.get(call.node)
         if node is None:
-            ask.outcome, ask.reason = Outcome.FAILED, "the node is down"
-            ask.completed_ns = self._scheduler.now_ns
-            self._scheduler.after(REFUSAL_NS, partial(done, ask))
+            call.outcome, call.reason = Outcome.FAILED, "the node is down"
+            call.completed_ns = self._scheduler.now_ns
+            self._scheduler.after(REFUSAL_NS, partial(done, call))
             return
-        known = self._endpoints.get(ask.node)
+        known = self._endpoints.get(call.node)
         if known is None or known[0] is not node:
             endpoint = CallEndpoint(node, scheduler=self._scheduler, trace=self._trace)
-            known = self._endpoints[ask.node] = (node, endpoint)
-        known[1].submit(ask, done)
+            known = self._endpoints[call.node] = (node, endpoint)
+        known[1].submit(call, done)
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the open calls at a node whose process has ended."""
@@ -141,46 +141,52 @@ class ActorClient(ThinkingClient):
     """A client of actors that makes one call at a time."""
 
     def __init__(
-        self, plan: ActorPlan, *, rng: random.Random, scheduler: Scheduler, endpoints: CallEndpoints, book: ActorHistory
+        self,
+        plan: ActorPlan,
+        *,
+        rng: random.Random,
+        scheduler: Scheduler,
+        endpoints: CallEndpoints,
+        actor_history: ActorHistory,
     ) -> None:
         super().__init__(plan, endpoints, rng=rng, scheduler=scheduler)
         self._plan = plan
         self._endpoints = endpoints
-        self._book = book
+        self._actor_history = actor_history
         self._actors = addresses(plan)
 
     def _call(self) -> None:
         rng, plan = self._rng, self._plan
-        ask = ActorCall(
-            number=len(self._book.asks),
+        call = ActorCall(
+            number=len(self._actor_history.calls),
             node=self._node,
             actor=self._named(rng.choice(self._actors)),
-            later_ms=rng.randint(1, plan.later_ms_max) if rng.random() < plan.later else 0,
+            delay_ms=rng.randint(1, plan.later_ms_max) if rng.random() < plan.later else 0,
             timeout_ms=rng.randint(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX),
             invoked_ns=self._scheduler.now_ns,
         )
-        if plan.asking and not ask.later_ms and rng.random() < plan.asking:
-            ask.rings, ask.operation_id = True, f"ask-{ask.number}" if rng.random() < REPEATED else ""
-        self._book.asks.append(ask)
-        self._endpoints.submit(ask, self._answered)
+        if plan.outbox_share and not call.delay_ms and rng.random() < plan.outbox_share:
+            call.rings, call.operation_id = True, f"ask-{call.number}" if rng.random() < REPEATED else ""
+        self._actor_history.calls.append(call)
+        self._endpoints.submit(call, self._answered)
 
-    def _answered(self, ask: ActorCall) -> None:
+    def _answered(self, call: ActorCall) -> None:
         """Retries a call with an unknown outcome under its operation id, at random nodes, until it succeeds."""
-        ask.is_unsure = ask.is_unsure or ask.outcome is Outcome.UNKNOWN
-        if ask.operation_id and ask.is_unsure and ask.outcome is not Outcome.OK:
-            ask.outcome, ask.node = Outcome.OPEN, self._rng.choice(self._endpoints.names)
-            self._scheduler.after(AGAIN_NS, partial(self._endpoints.submit, ask, self._answered))
+        call.had_unknown_outcome = call.had_unknown_outcome or call.outcome is Outcome.UNKNOWN
+        if call.operation_id and call.had_unknown_outcome and call.outcome is not Outcome.OK:
+            call.outcome, call.node = Outcome.OPEN, self._rng.choice(self._endpoints.names)
+            self._scheduler.after(AGAIN_NS, partial(self._endpoints.submit, call, self._answered))
         else:
             self._think()
 
     def _named(self, actor: ActorAddress) -> ActorAddress:
-        is_known = any(run.name == actor.name for run in reversed(self._book.runs))
+        is_known = any(run.name == actor.name for run in reversed(self._actor_history.runs))
         return actor._replace(parent="") if is_known and self._rng.random() < BARE else actor
 
 
-def asks_by_actor(book: ActorHistory) -> Mapping[str, list[ActorCall]]:
+def calls_by_actor(actor_history: ActorHistory) -> Mapping[str, list[ActorCall]]:
     """Returns the calls of each actor, by the actor's name."""
     found: dict[str, list[ActorCall]] = {}
-    for ask in book.asks:
-        found.setdefault(ask.actor.name, []).append(ask)
+    for call in actor_history.calls:
+        found.setdefault(call.actor.name, []).append(call)
     return found

@@ -15,7 +15,7 @@ from simulations.actors.history import ActorHistory
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import SECOND_NS, Scheduler
 
-LOOK_NS: Final = SECOND_NS
+POLL_NS: Final = SECOND_NS
 
 _ALL: Final = 1 << 30
 
@@ -23,19 +23,21 @@ _ALL: Final = 1 << 30
 class EventSampler:
     """Records the history events that nodes consider final, to check that no other event replaces them."""
 
-    def __init__(self, mesh: Nodes, actors: list[ActorAddress], *, scheduler: Scheduler, book: ActorHistory) -> None:
+    def __init__(
+        self, mesh: Nodes, actors: list[ActorAddress], *, scheduler: Scheduler, actor_history: ActorHistory
+    ) -> None:
         self._mesh = mesh
         self._actors = actors
         self._scheduler = scheduler
-        self._book = book
+        self._actor_history = actor_history
         self._seen: dict[tuple[SimulatedNode, ActorAddress, int], int] = {}
-        scheduler.after(LOOK_NS, self._look)
+        scheduler.after(POLL_NS, self._sample)
 
-    def _look(self) -> None:
+    def _sample(self) -> None:
         for node in self._mesh.nodes.values():
             for actor in self._actors if node.is_ready else ():
                 self._note(node, actor)
-        self._scheduler.after(LOOK_NS, self._look)
+        self._scheduler.after(POLL_NS, self._sample)
 
     def _note(self, node: SimulatedNode, actor: ActorAddress) -> None:
         life = events_after(node.replica, _key(actor), _ALL).life
@@ -45,13 +47,15 @@ class EventSampler:
             if place > page.settled:
                 break
             number = int(payloads.decode(event.type_url, event.payload))
-            known = self._book.places.setdefault((actor.name, life, place), number)
+            known = self._actor_history.places.setdefault((actor.name, life, place), number)
             if known != number:
-                self._book.doubled.append(f"place {place} of {actor.name} has the calls {known} and {number}")
+                self._actor_history.conflicts.append(
+                    f"sequence number {place} of {actor.name} holds two calls: {known} and {number}"
+                )
             self._seen[node, actor, life] = place
 
 
-def told(node: SimulatedNode, actor: ActorAddress) -> tuple[int, ...]:
+def history_numbers(node: SimulatedNode, actor: ActorAddress) -> tuple[int, ...]:
     """Returns the call numbers in a node's copy of an actor's history."""
     page = events_after(node.replica, _key(actor), 0, most=_ALL)
     return tuple(int(payloads.decode(event.type_url, event.payload)) for _, event in page.events)

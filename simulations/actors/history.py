@@ -18,7 +18,7 @@ class ActorCall:
         number: the call's position in the history. The handler writes this number into the state.
         node: the node that was called.
         actor: the actor's address as the client gave it, with or without its template.
-        later_ms: the delay; 0 to run now.
+        delay_ms: the delay; 0 to run now.
         timeout_ms: the client's timeout.
         invoked_ns, completed_ns: when the call began, and when the client learned its outcome.
         due_ms: when it is due, by the called node's wall clock; 0 for now.
@@ -28,13 +28,13 @@ class ActorCall:
         operation_id: the id with which the call is retried until its outcome is known; empty if it is not retried.
         rings: its turn requests a delayed call to the gong.
         rings_ms: when that call is due, by the clock of the host that ran the turn; the latest if it ran several times.
-        is_unsure: an attempt had an unknown outcome.
+        had_unknown_outcome: an attempt had an unknown outcome.
     """
 
     number: int
     node: str
     actor: ActorAddress
-    later_ms: int
+    delay_ms: int
     timeout_ms: int
     invoked_ns: int
     completed_ns: int = 0
@@ -45,7 +45,7 @@ class ActorCall:
     operation_id: str = ""
     rings: bool = False
     rings_ms: int = 0
-    is_unsure: bool = False
+    had_unknown_outcome: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +53,7 @@ class TurnRun:
     """One run of the handler.
 
     Attributes:
-        ask: the number of the call.
+        call_number: the number of the call.
         name: the actor's name.
         node: the node whose host ran the handler.
         began_ns: the virtual time at which the handler began.
@@ -61,7 +61,7 @@ class TurnRun:
         seen: the call numbers that the state held when the handler began.
     """
 
-    ask: int
+    call_number: int
     name: str
     node: str
     began_ns: int
@@ -93,13 +93,13 @@ class FinalActor:
 
     Attributes:
         state: the numbers in the state, in order.
-        aside: the numbers in losing siblings (saved concurrent values).
-        told: the numbers in the actor's history, in order; None if the actor has no history.
+        siblings: the numbers in losing siblings (saved concurrent values).
+        events: the numbers in the actor's history, in order; None if the actor has no history.
     """
 
     state: tuple[int, ...]
-    aside: frozenset[int]
-    told: tuple[int, ...] | None = None
+    siblings: frozenset[int]
+    events: tuple[int, ...] | None = None
 
 
 @dataclass(slots=True)
@@ -107,28 +107,28 @@ class ActorHistory:
     """Everything recorded about actors in one run.
 
     Attributes:
-        asks: the clients' calls, in order of their start.
+        calls: the clients' calls, in order of their start.
         runs: the handler runs, in order of their start.
-        beats: the runs of timers.
+        timer_runs: the runs of timers.
         ticks: the claimed occurrences of schedules, as (claim time, due second).
         activations: the start times of activations, by node and actor.
         overlaps: the overlapping activations that no disagreement between the nodes explains.
-        patience_ms: delayed calls that are due by this wall-clock time must run.
+        due_by_ms: delayed calls that are due by this wall-clock time must run.
         places: for each actor, history and sequence number, the call that a node considered settled there.
-        doubled: messages about sequence numbers that later held another call.
+        conflicts: messages about sequence numbers that later held another call.
         overlapped_ns: how long actors were active at several nodes at once, estimated by sampling.
     """
 
-    asks: list[ActorCall] = field(default_factory=list)
+    calls: list[ActorCall] = field(default_factory=list)
     runs: list[TurnRun] = field(default_factory=list)
-    beats: list[TimerRun] = field(default_factory=list)
+    timer_runs: list[TimerRun] = field(default_factory=list)
     ticks: list[tuple[int, int]] = field(default_factory=list)
     activations: dict[tuple[str, str], list[int]] = field(default_factory=dict)
     overlaps: list[Overlap] = field(default_factory=list)
-    patience_ms: int = 0
+    due_by_ms: int = 0
     overlapped_ns: int = 0
     places: dict[tuple[str, int, int], int] = field(default_factory=dict)
-    doubled: list[str] = field(default_factory=list)
+    conflicts: list[str] = field(default_factory=list)
 
     def activated_ns(self, run: TurnRun) -> int:
         """Returns the start time of the activation in which a handler ran."""
@@ -139,26 +139,26 @@ class ActorHistory:
         """The runs of each call, by its number."""
         found: dict[int, list[TurnRun]] = {}
         for run in self.runs:
-            found.setdefault(run.ask, []).append(run)
+            found.setdefault(run.call_number, []).append(run)
         return found
 
-    def unmade(self, history: History, *, wall_ms: int) -> Iterable[ActorCall]:
+    def overdue(self, history: History, *, wall_ms: int) -> Iterable[ActorCall]:
         """Yields the acknowledged delayed calls that were due by `wall_ms` and have not run.
 
         A clock that was ahead when it accepted a call postpones the call by its error.
         """
-        made = {run.ask for run in self.runs}
+        executed = {run.call_number for run in self.runs}
         return (
-            ask
-            for ask in self.asks
-            if ask.later_ms
-            and ask.outcome is Outcome.OK
-            and ask.due_ms <= wall_ms
-            and ask.number not in made
-            and not _lost(ask, history)
+            call
+            for call in self.calls
+            if call.delay_ms
+            and call.outcome is Outcome.OK
+            and call.due_ms <= wall_ms
+            and call.number not in executed
+            and not _is_lost(call, history)
         )
 
 
-def _lost(ask: ActorCall, history: History) -> bool:
+def _is_lost(call: ActorCall, history: History) -> bool:
     """Whether the disk that acknowledged the call has been lost."""
-    return any(node == ask.node and ask.invoked_ns <= lost_ns for node, lost_ns in history.wipes)
+    return any(node == call.node and call.invoked_ns <= lost_ns for node, lost_ns in history.wipes)

@@ -33,7 +33,7 @@ def draw_actors(rng: random.Random) -> ActorPlan:
         turns_waiting=rng.choice((0.0, 0.5, 1.0)),
         turns_failing=rng.choice((0.0, 0.1)),
         timer_ms=rng.choice((500, 2_000)),
-        asking=rng.choice((0.0, 0.5)),
+        outbox_share=rng.choice((0.0, 0.5)),
         follows=rng.random() < 0.5,
     )
 
@@ -59,6 +59,6 @@ def with_actors(plan: RunPlan, actors: ActorPlan) -> RunPlan:
     # Otherwise each node is a majority of one until it finds its peers, and nothing is guaranteed.
     replication = replace(plan.replication, expected_nodes=plan.nodes)
     # Half as many kills between commits as crashes, which hit other moments.
-    faults = replace(plan.faults, kills=plan.faults.kills or (plan.faults.crashes // 2 if actors.asking else 0))
-    actors = replace(actors, ticking_ns=plan.faulty_ns + HEALED_NS if actors.asking else 0)
+    faults = replace(plan.faults, kills=plan.faults.kills or (plan.faults.crashes // 2 if actors.outbox_share else 0))
+    actors = replace(actors, ticking_ns=plan.faulty_ns + HEALED_NS if actors.outbox_share else 0)
     return replace(plan, actors=actors, workload=workload, hostile=hostile, replication=replication, faults=faults)

@@ -59,13 +59,13 @@ class ProjectionWork(Workload):
 
         system.actor(READER.name, state=dict)(Reader)
 
-    def unwell(self) -> list[str]:
+    def pending_problems(self) -> list[str]:
         """Returns the first source whose events the projection has not matched yet."""
         return [text for node in self._mesh.nodes.values() if node.is_ready for text in self._wrong(node)][:1]
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
-        del was_peaceful
+        del was_fault_free
         found = [text for node in self._mesh.nodes.values() if node.is_ready for text in self._wrong(node)]
         return [f"each_event_is_told_once: {text}" for text in found[:5]]
 
@@ -77,11 +77,11 @@ class ProjectionWork(Workload):
     def _wrong(self, node: SimulatedNode) -> list[str]:
         if self._history.has_second_mesh:
             return []  # the projection may have consumed the events of a state that was then replaced
-        told = _state(node, READER)
+        projected = _state(node, READER)
         return [
-            f"{source.name} has done {did} on {node.name}, and the reader was told {told.get(source.name, [])}"
+            f"{source.name} applied {applied} on {node.name}, but the projection has {projected.get(source.name, [])}"
             for source in self._sources
-            if (did := _state(node, source).get(NUMBERS, [])) != told.get(source.name, [])
+            if (applied := _state(node, source).get(NUMBERS, [])) != projected.get(source.name, [])
         ]
 
 

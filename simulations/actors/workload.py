@@ -15,10 +15,10 @@ from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
 from simulations.actors.activations import ActivationSampler
 from simulations.actors.actors import CHIME, CLOCK, GONG, LEDGER, NUMBERS, SHELF, ActorHandlers, addresses
-from simulations.actors.checks import Finals, check_actors, check_in_peace, claimed_ticks_run, outbox_calls_run
+from simulations.actors.checks import Finals, check_actors, check_fault_free, claimed_ticks_run, outbox_calls_run
 from simulations.actors.claims import watch_claims
 from simulations.actors.clients import ActorClient, CallEndpoints, Nodes
-from simulations.actors.events import EventSampler, told
+from simulations.actors.events import EventSampler, history_numbers
 from simulations.actors.history import ActorHistory, FinalActor, TimerRun
 from simulations.clients.history import History, Outcome
 from simulations.clients.workload import SYSTEM
@@ -30,14 +30,14 @@ from simulations.world.trace import Trace
 from simulations.world.workloads import Workload
 
 # A timer may be late by its period, a takeover, and the time that a call waits for its owner.
-BEAT_LATE_NS: Final = 10 * SECOND_NS
+TIMER_LATE_NS: Final = 10 * SECOND_NS
 
 
 class ActorWork(Workload):
     """The actor workload of a run.
 
     Attributes:
-        book: the recorded history.
+        actor_history: the recorded history.
         endpoints: pass the clients' calls to the nodes.
     """
 
@@ -51,7 +51,7 @@ class ActorWork(Workload):
         trace: Trace,
         history: History,
     ) -> None:
-        self.book = ActorHistory()
+        self.actor_history = ActorHistory()
         self.endpoints = CallEndpoints(mesh, scheduler=scheduler, trace=trace)
         self._plan = plan
         self._mesh = mesh
@@ -63,23 +63,23 @@ class ActorWork(Workload):
                 rng=streams.stream("asking", number),
                 scheduler=scheduler,
                 endpoints=self.endpoints,
-                book=self.book,
+                actor_history=self.actor_history,
             )
             for number in range(plan.clients)
         ]
         ledgers = [actor for actor in addresses(plan) if actor.name.startswith(LEDGER)]
-        EventSampler(mesh, ledgers, scheduler=scheduler, book=self.book)
-        ActivationSampler(mesh, scheduler=scheduler, book=self.book, history=history)
+        EventSampler(mesh, ledgers, scheduler=scheduler, actor_history=self.actor_history)
+        ActivationSampler(mesh, scheduler=scheduler, actor_history=self.actor_history, history=history)
 
     def opened(self, node: SimulatedNode) -> None:
         """Starts recording the activations and cron claims of a node that has just started."""
 
         def activated(definition: ActorDefinition, now_ns: int) -> None:
-            begun = self.book.activations.setdefault((node.name, definition.address.name), [])
+            begun = self.actor_history.activations.setdefault((node.name, definition.address.name), [])
             begun.append(self._scheduler.now_ns)
 
         def claimed(due_ms: int) -> None:
-            self.book.ticks.append((self._scheduler.now_ns, due_ms // 1_000))
+            self.actor_history.ticks.append((self._scheduler.now_ns, due_ms // 1_000))
 
         watch_claims(node.engine.runtime, CHIME, claimed)
         callbacks = node.engine.runtime._kernel.callbacks  # private, as in `activations`
@@ -97,31 +97,34 @@ class ActorWork(Workload):
     def stop(self) -> None:
         """Stops the clients."""
         # Do not wait for calls that a fast clock has postponed beyond this time.
-        self.book.patience_ms = WALL_BASE_MS + self._scheduler.now_ns // MILLISECOND_NS + self._plan.later_ms_max
+        self.actor_history.due_by_ms = WALL_BASE_MS + self._scheduler.now_ns // MILLISECOND_NS + self._plan.later_ms_max
         for client in self._clients:
             client.stop()
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Declares the actors on a host."""
-        handlers = ActorHandlers(node, plan=self._plan, book=self.book, rng=rng, scheduler=self._scheduler, clock=clock)
+        handlers = ActorHandlers(
+            node, plan=self._plan, actor_history=self.actor_history, rng=rng, scheduler=self._scheduler, clock=clock
+        )
         handlers.declare(system, self._plan)
 
-    def unwell(self) -> list[str]:
+    def pending_problems(self) -> list[str]:
         """Returns the work that is still outstanding."""
-        if any(ask.outcome is Outcome.OPEN for ask in reversed(self.book.asks)):
-            return ["an actor's answer is awaited"]
-        for ask in self.book.unmade(self._history, wall_ms=self.book.patience_ms):
-            return [f"ask {ask.number} of {ask.actor.name}, kept by {ask.node}, was not made yet"]
+        if any(call.outcome is Outcome.OPEN for call in reversed(self.actor_history.calls)):
+            return ["an actor call has no reply yet"]
+        for call in self.actor_history.overdue(self._history, wall_ms=self.actor_history.due_by_ms):
+            return [f"actor call #{call.number} of {call.actor.name}, stored by {call.node}, has not run yet"]
         finals = self._finals()
-        unmade = (
-            outbox_calls_run(self.book, self._history, finals) or claimed_ticks_run(self.book, self._history, finals)
+        overdue = (
+            outbox_calls_run(self.actor_history, self._history, finals)
+            or claimed_ticks_run(self.actor_history, self._history, finals)
         )[:1]
-        return unmade or self._silent()
+        return overdue or self._silent()
 
     def _silent(self) -> list[str]:
         """Returns the timers that have fired before but are now overdue, unless they were lost with a disk."""
-        since_ns = self._scheduler.now_ns - self._plan.timer_ms * MILLISECOND_NS - BEAT_LATE_NS
-        last = {beat.name: beat for beat in self.book.beats}
+        since_ns = self._scheduler.now_ns - self._plan.timer_ms * MILLISECOND_NS - TIMER_LATE_NS
+        last = {beat.name: beat for beat in self.actor_history.timer_runs}
         return [
             f"the timer of {name} has stopped"
             for name, beat in sorted(last.items())
@@ -134,17 +137,23 @@ class ActorWork(Workload):
         is_stored = any(node.replica.read(key) is not None for node in self._mesh.nodes.values() if node.is_ready)
         return not is_stored and self._history.wipes_between(last.node, last.at_ns, self._scheduler.now_ns)
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
-        failures = check_actors(self.book, self._history, self._finals())
-        return failures + ([f"peace: {text}" for text in check_in_peace(self.book)] if was_peaceful else [])
+        failures = check_actors(self.actor_history, self._history, self._finals())
+        return failures + (
+            [f"fault_free: {text}" for text in check_fault_free(self.actor_history)] if was_fault_free else []
+        )
 
     def counted(self) -> Mapping[str, int]:
         """Returns event counts for the report."""
-        twice = sum(len(runs) > 1 for runs in self.book.runs_of().values())
-        seconds = self.book.overlapped_ns // SECOND_NS
-        counts = {"actor.overlapped_s": seconds, "actor.made_twice": twice, "actor.beats": len(self.book.beats)}
-        return counts | {"actor.ticks": len(self.book.ticks)}
+        twice = sum(len(runs) > 1 for runs in self.actor_history.runs_of().values())
+        seconds = self.actor_history.overlapped_ns // SECOND_NS
+        counts = {
+            "actor.overlapped_s": seconds,
+            "actor.made_twice": twice,
+            "actor.beats": len(self.actor_history.timer_runs),
+        }
+        return counts | {"actor.ticks": len(self.actor_history.ticks)}
 
     def _finals(self) -> Finals:
         return {name: self.held(node) for name, node in self._mesh.nodes.items() if node.is_ready}
@@ -152,10 +161,10 @@ class ActorWork(Workload):
     def held(self, node: SimulatedNode) -> Mapping[str, FinalActor]:
         """Returns a node's final state of each actor."""
         actors = [*addresses(self._plan), ActorAddress(SYSTEM, GONG), ActorAddress(SYSTEM, CHIME)]
-        return {address.name: _kept(node, address) for address in actors}
+        return {address.name: _final_actor(node, address) for address in actors}
 
 
-def _kept(node: SimulatedNode, address: ActorAddress) -> FinalActor:
+def _final_actor(node: SimulatedNode, address: ActorAddress) -> FinalActor:
     if address.name == SHELF:
         shelf = node.replica.read(EntryKey(address.system, SHELF, "ORSet"))
         value = None if shelf is None else shelf.value()
@@ -167,12 +176,12 @@ def _kept(node: SimulatedNode, address: ActorAddress) -> FinalActor:
         return FinalActor((), frozenset())
     state = opaque.from_plain(opaque.current(view.store))
     lost = [sibling for _, sibling in opaque.losing_siblings(view.store)]
-    aside = node.replica.read(key._replace(type_name=opaque.SIBLINGS_TYPE))
-    put = {} if aside is None else aside.value()
+    siblings = node.replica.read(key._replace(type_name=opaque.SIBLINGS_TYPE))
+    put = {} if siblings is None else siblings.value()
     lost += [opaque.from_plain(value) for value in put.values()] if isinstance(put, dict) else []
-    aside_numbers = frozenset(number for sibling in lost for number in _numbers(sibling))
-    events = told(node, address) if address.name.startswith(LEDGER) else None
-    return FinalActor(tuple(_numbers(state)), aside_numbers, events)
+    sibling_numbers = frozenset(number for sibling in lost for number in _numbers(sibling))
+    events = history_numbers(node, address) if address.name.startswith(LEDGER) else None
+    return FinalActor(tuple(_numbers(state)), sibling_numbers, events)
 
 
 def _numbers(state: OpaqueState) -> list[int]:

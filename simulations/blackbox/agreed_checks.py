@@ -21,8 +21,8 @@ def seats_in_order(record: Record) -> list[str]:
             failures.append(f"{target} is {sorted(shown)} at different nodes")
             continue
         places = _chain(shown.pop(), requests)
-        failures += [problem for request in requests if (problem := _told_wrong(request, places, record))]
-        failures += _against_time(requests, places)
+        failures += [problem for request in requests if (problem := _reply_problem(request, places, record))]
+        failures += _stale_replies(requests, places)
     return failures
 
 
@@ -36,7 +36,7 @@ def tokens_rise(record: Record) -> list[str]:
                 failures.append(f"{before} and {holder} both have token {holder.answer}")
         for at, holder in enumerate(holders):
             failures += [
-                f"{later} has token {later.answer}, and {holder}, which had the lock before, {holder.answer}"
+                f"{later} has token {later.answer}, but the earlier holder {holder} had token {holder.answer}"
                 for later in holders[:at]
                 if holder.is_before(later)
             ]
@@ -61,7 +61,7 @@ def _chain(last: str, requests: Sequence[Request]) -> Mapping[str, int]:
     return {"": 0} | {value: place for place, value in enumerate(reversed(found), 1)}
 
 
-def _told_wrong(request: Request, places: Mapping[str, int], record: Record) -> str | None:
+def _reply_problem(request: Request, places: Mapping[str, int], record: Record) -> str | None:
     """Returns what is wrong with a reply regardless of its timing, or None.
 
     After a clock jump an operation id may have expired, so a retry may find its own value or a later value.
@@ -69,27 +69,27 @@ def _told_wrong(request: Request, places: Mapping[str, int], record: Record) -> 
     if request.outcome is Outcome.OK:
         applied, value = request.answer if request.kind is Kind.SWAP else (False, request.answer)
         if value not in places:
-            return f"{request} was told that {value} stands there, which never did"
+            return f"{request} returned {value}, which the register never held"
         is_repeat = record.clocks_erred and not applied and places[value] >= places.get(request.element, len(places))
         if request.kind is Kind.SWAP and applied != (request.element in places) and not is_repeat:
-            return f"{request} was told {'that it was' if applied else 'not to be'} applied over {request.expected!r}"
+            return f"{request} was reported as {'applied' if applied else 'not applied'} over {request.expected!r}"
     elif request.outcome is Outcome.FAILED and request.element in places and request.kind is Kind.SWAP:
-        return f"{request} was refused, and stood there"
+        return f"{request} was refused, but took effect"
     return None
 
 
-def _against_time(requests: Sequence[Request], places: Mapping[str, int]) -> list[str]:
+def _stale_replies(requests: Sequence[Request], places: Mapping[str, int]) -> list[str]:
     """Returns the replies that show an older value than a reply that completed before they were requested."""
     failures = []
-    told = [
+    replies = [
         (request, places.get(request.answer[1] if request.kind is Kind.SWAP else request.answer, 0))
         for request in requests
         if request.outcome is Outcome.OK
     ]
-    for earlier, least in told:
+    for earlier, least in replies:
         failures += [
-            f"{later} was told what stood there before {earlier}"
-            for later, place in told
+            f"{later} returned an older value than {earlier}"
+            for later, place in replies
             if place < least and earlier.is_before(later)
         ]
     return failures

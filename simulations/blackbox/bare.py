@@ -105,7 +105,7 @@ class BareNode:
         """Returns the node's wall clock."""
         return self._mesh.wall_ms + self._ahead_ms
 
-    def ask(self, call: Call) -> None:
+    def submit(self, call: Call) -> None:
         """Submits a client's call to this node."""
         operations = [] if call.value == "" else [Operation("compare_and_set", (call.expected, call.value))]
         if call.is_plain:
@@ -140,16 +140,16 @@ class BareNode:
                 self._take(event)
             taken = self.runtime.take_outgoing()
             self.work(taken)
-            told = taken.callers
-            for _, replies in told:
+            callers = taken.callers
+            for _, replies in callers:
                 for number, kind, payload in zip(replies.ids, replies.type_urls, replies.payloads, strict=True):
                     call = self.calls[number]
                     found = None if call.value == "" or call.is_plain else payload[VERSION_BYTES:]
                     call.version = payload[:VERSION_BYTES] if found else b""
-                    self._told(number, kind, json.loads(found or payload))
+                    self._on_reply(number, kind, json.loads(found or payload))
                 for failure in replies.failures:
-                    self._told(failure.id, failure.outcome, None)
-            is_moving = bool(outgoing or events or told)
+                    self._on_reply(failure.id, failure.outcome, None)
+            is_moving = bool(outgoing or events or callers)
 
     def work(self, taken: Outgoing) -> None:
         """Handles the runtime's outputs for hosts. The base class has no host."""
@@ -164,7 +164,7 @@ class BareNode:
         explained = self.replica.explain(SEAT)
         return [*seen, explained.value] if self.replica.read(SEAT) is not None else seen
 
-    def _told(self, number: int, outcome: Outcome | str, found: Any) -> None:
+    def _on_reply(self, number: int, outcome: Outcome | str, found: Any) -> None:
         call = self.calls[number]
         call.outcome, call.found, call.ended = outcome, found, self._mesh.step
 
@@ -209,7 +209,7 @@ class BareMesh:
     def write(self, name: str, value: str | None, *, expected: str | None, is_plain: bool = False) -> None:
         """Writes at one node, or removes if `value` is None. Delivers all messages without advancing time."""
         self.step += 1
-        self._ask(name, Call(value, expected, "", self.step, is_plain=is_plain))
+        self._send(name, Call(value, expected, "", self.step, is_plain=is_plain))
         self.arrive()
 
     def part(self, some: str, others: str) -> None:
@@ -310,11 +310,11 @@ class BareMesh:
             if value == "" and ballot is None:
                 return  # such a node would first have to fetch the entry from its peers
             call = Call(value, shown if isinstance(shown, str) else None, operation_id, self.step)
-        self._ask(node.name, call)
+        self._send(node.name, call)
 
-    def _ask(self, name: str, call: Call) -> None:
+    def _send(self, name: str, call: Call) -> None:
         self.history.append(call)
-        self.nodes[name].ask(call)
+        self.nodes[name].submit(call)
         self.nodes[name].flush()
 
     def _message(self) -> None:
@@ -371,9 +371,9 @@ def wrong(history: Sequence[Call], last: Sequence[Any]) -> list[str]:
         return [f"the nodes show {last} in the end"]
     expected = {call.value: call.expected for call in history if call.value}
     done = [call for call in history if call.value != "" and call.outcome in (STATE_CHANGED, STATE_REPEATED)]
-    stood = {last[0], *(call.found for call in history if isinstance(call.outcome, str))} & expected.keys()
+    took_effect = {last[0], *(call.found for call in history if isinstance(call.outcome, str))} & expected.keys()
     successions = {(call.expected, call.value or f"removal {call.began}") for call in done}
-    successions |= {(expected[value], value) for value in stood}
+    successions |= {(expected[value], value) for value in took_effect}
     counts = Counter(before for before, _ in successions if before)
     failures = [f"{count} writes followed {before}" for before, count in counts.items() if count > 1]
     if any(call.value is None for call in history):
@@ -384,17 +384,19 @@ def wrong(history: Sequence[Call], last: Sequence[Any]) -> list[str]:
     places = {value: place for place, value in enumerate(reversed(chain))}
     refused = {call.value for call in history if call.outcome in (Outcome.NOT_APPLIED, STATE_UNCHANGED)}
     unsure = {call.value for call in history if call.outcome in (None, Outcome.UNKNOWN)}
-    told = [(call, call.value if call in done else call.found) for call in history if isinstance(call.outcome, str)]
-    failures += [f"{value} was told to stand there, and never did" for _, value in told if value not in places]
+    callers = [(call, call.value if call in done else call.found) for call in history if isinstance(call.outcome, str)]
     failures += [
-        f"{value} was refused, and stood there"
+        f"{value} was reported as stored, but never took effect" for _, value in callers if value not in places
+    ]
+    failures += [
+        f"{value} was refused, but took effect"
         for value in refused - unsure - {"", *(c.value for c in done)}
         if value in places
     ]
     return failures + [
-        f"{later} shows less than {earlier}"
-        for earlier, value in told
-        for later, shown in told
+        f"{later} shows an older value than {earlier}"
+        for earlier, value in callers
+        for later, shown in callers
         if earlier.ended < later.began
         and places.get(shown, 0) < places.get(value, 0)
         and later.outcome != STATE_REPEATED

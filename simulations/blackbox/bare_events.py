@@ -45,12 +45,12 @@ class LedgerNode(BareNode):
         )
         self.runtime.at(mesh.now_ns, self.wall_ms).host_connected(_HOST, [definition], keeps_state=False)
 
-    def ask(self, call: Call) -> None:
+    def submit(self, call: Call) -> None:
         """Submits a client's call to this node."""
         number = len(self.calls)
         self.calls[number] = call
-        asked = (number, LEDGER, WRITE, "", str(call.value).encode(), TIMEOUT_MS, None)
-        self.runtime.at(self._mesh.now_ns, self.wall_ms).invoke(_CALLER, [asked])
+        invocation = (number, LEDGER, WRITE, "", str(call.value).encode(), TIMEOUT_MS, None)
+        self.runtime.at(self._mesh.now_ns, self.wall_ms).invoke(_CALLER, [invocation])
 
     def work(self, taken: Outgoing) -> None:
         """Runs turns, each of which appends its events to the state."""
@@ -74,7 +74,7 @@ class LedgerNode(BareNode):
         state = None if entry is None else opaque.from_plain(opaque.current(entry.store))
         return json.loads(state.data) if state is not None and state.data else []
 
-    def told(self) -> list[str]:
+    def history_events(self) -> list[str]:
         """Returns the events in the actor's history."""
         return [event.name for _, event in events_after(self.replica, KEY, 0, most=_ALL).events]
 
@@ -92,7 +92,7 @@ class LedgerMesh(BareMesh):
 
     def _call(self) -> None:
         events = [f"{self.step}.{number}" for number in range(self.rng.randint(1, EVENTS_MAX))]
-        self._ask(self.rng.choice(list(self.nodes)), Call(json.dumps(events), None, "", self.step))
+        self._send(self.rng.choice(list(self.nodes)), Call(json.dumps(events), None, "", self.step))
 
     def _die(self) -> None:
         if len(self.nodes) == 3:
@@ -104,7 +104,7 @@ class LedgerMesh(BareMesh):
         """Makes a call that emits `count` events, and delivers all messages without advancing time."""
         self.step += 1
         events = [f"{self.step}.{number}" for number in range(count)]
-        self._ask(name, Call(json.dumps(events), None, "", self.step))
+        self._send(name, Call(json.dumps(events), None, "", self.step))
         self.arrive()
 
     def die(self, name: str) -> None:
@@ -122,23 +122,26 @@ class LedgerMesh(BareMesh):
         self.settle()
         first, *others = self.nodes.values()
         held = first.held()
-        failures = [f"{node.name} holds other events than {first.name}" for node in others if node.held() != held]
-        failures += [_difference(node) for node in self.nodes.values() if node.told() != node.held()]
+        failures = [f"{node.name} holds different events from {first.name}" for node in others if node.held() != held]
+        failures += [_difference(node) for node in self.nodes.values() if node.history_events() != node.held()]
         for call in self.history:
             events: list[Any] = json.loads(str(call.value))
             count = sum(event in held for event in events)
             if isinstance(call.outcome, str) and call.outcome == "" and count < len(events):
-                failures.append(f"step {call.began} was acknowledged, and {len(events) - count} of its events are lost")
+                failures.append(f"step {call.began} was acknowledged, but {len(events) - count} of its events are lost")
             if call.outcome is Outcome.NOT_APPLIED and count:
-                failures.append(f"step {call.began} was refused, and {count} of its events stand there")
+                failures.append(f"step {call.began} was refused, but {count} of its events are stored")
         return failures
 
 
 def _difference(node: LedgerNode) -> str:
-    held, told = node.held(), node.told()
-    place = next((at for at, pair in enumerate(zip(held, told, strict=False)) if pair[0] != pair[1]), len(told))
-    said = told[place] if place < len(told) else "nothing"
-    return f"the state of {node.name} has {len(held)} events, and its history {said} at place {place + 1}"
+    held, history_events = node.held(), node.history_events()
+    place = next(
+        (at for at, pair in enumerate(zip(held, history_events, strict=False)) if pair[0] != pair[1]),
+        len(history_events),
+    )
+    actual = history_events[place] if place < len(history_events) else "nothing"
+    return f"the state of {node.name} has {len(held)} events, but its history has {actual} at position {place + 1}"
 
 
 def ledger_history(seed: int) -> list[str]:

@@ -104,7 +104,7 @@ def later_is_made(record: Record) -> list[str]:
     if record.clocks_erred:
         return []
     return [
-        f"{request} was kept and never made, as {node} shows"
+        f"{request} was stored but never ran, according to {node}"
         for request in record.of(Kind.RING)
         if request.outcome is Outcome.OK and record.is_owed(request)
         for node, elements in record.held(request.target).items()
@@ -121,11 +121,9 @@ def _places(adds: Sequence[Request]) -> list[str]:
     latest: Request | None = None
     for before, add in zip([None, *adds], adds, strict=False):
         if before is not None and before.answer == add.answer:
-            failures.append(f"{before} and {add} were both answered {add.answer}")
+            failures.append(f"{before} and {add} both returned {add.answer}")
         if latest is not None and add.is_before(latest):
-            failures.append(
-                f"{add} was answered {add.answer} before {latest} began, which was answered {latest.answer}"
-            )
+            failures.append(f"{add} returned {add.answer} before {latest} began, which returned {latest.answer}")
         if latest is None or add.began_ns > latest.began_ns:
             latest = add
     return failures
@@ -137,5 +135,5 @@ def _shown(show: Request, adds: Sequence[Request]) -> list[str]:
     for add in adds:
         found = show.answer[add.answer - 1] if add.answer <= len(show.answer) else None
         if found != add.element and (found is not None or add.ended_ns + READS_MISS_NS < show.began_ns):
-            failures.append(f"{show} has {found} at place {add.answer}, which {add} was answered")
+            failures.append(f"{show} has {found} at position {add.answer}, which {add} returned")
     return failures

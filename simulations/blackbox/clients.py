@@ -81,7 +81,7 @@ class Mesh(Protocol):
         """Calls an actor at a node. For a delayed call, the reply means that the call is stored."""
         ...
 
-    def told(self, request: Request) -> None:
+    def on_completed(self, request: Request) -> None:
         """Called when a client learns a request's outcome."""
         ...
 
@@ -159,10 +159,10 @@ class Client:
         self._record.requests.append(request)
         return request
 
-    async def _answered(self, request: Request, ask: Callable[[], Awaitable[Any]]) -> None:
+    async def _answered(self, request: Request, send: Callable[[], Awaitable[Any]]) -> None:
         """Makes a request and records its outcome."""
         try:
-            request.answer = await ask()
+            request.answer = await send()
         except CallError as error:
             is_certain = error.outcome == "not_applied"
             request.outcome = Outcome.FAILED if is_certain else Outcome.UNKNOWN
@@ -171,7 +171,7 @@ class Client:
         else:
             request.outcome = Outcome.OK
         request.ended_ns = self._mesh.now_ns()
-        self._mesh.told(request)
+        self._mesh.on_completed(request)
 
 
 class ActorClient(Client):
@@ -186,23 +186,23 @@ class ActorClient(Client):
         kind = rng.random()
         if kind < READS:
             show = self._request(Kind.SHOW, actor)
-            await self._ask(show, Invocation("show", timeout_s=timeout_s))
+            await self._send(show, Invocation("show", timeout_s=timeout_s))
         elif kind < READS + self._plan.later:
             later = self._request(Kind.LATER, actor)
             delay_s = rng.uniform(0.0, self._plan.later_s_max)
-            await self._ask(later, Invocation("add", later.element, delay_s=delay_s))
+            await self._send(later, Invocation("add", later.element, delay_s=delay_s))
         else:
             await self._add(actor, timeout_s)
 
     async def _add(self, actor: str, timeout_s: float) -> None:
         request = self._request(Kind.ADD, actor)
         if self._rng.random() >= WITH_ID:
-            await self._ask(request, Invocation("add", request.element, timeout_s))
+            await self._send(request, Invocation("add", request.element, timeout_s))
             return
         request.operation_id = f"once-{request.element}"
         await self._answered(request, lambda: self._until_known(request, timeout_s / ATTEMPTS_MAX))
 
-    async def _ask(self, request: Request, call: Invocation) -> None:
+    async def _send(self, request: Request, call: Invocation) -> None:
         actor = ActorRef(self._mesh.system, request.target, TALLY)
         await self._answered(request, lambda: self._mesh.invoke(request.node, actor, call))
 

@@ -68,7 +68,7 @@ PROMISES: Final[tuple[Promise, ...]] = (
 ALL: Final = "all"
 
 # The most violations reported for one guarantee, because they tend to repeat.
-_TOLD_MAX: Final = 5
+_REPORTED_MAX: Final = 5
 
 
 def chosen(names: str) -> tuple[str, ...]:
@@ -80,11 +80,11 @@ def chosen(names: str) -> tuple[str, ...]:
     known = {promise.name: promise for promise in PROMISES}
     if names in ("", ALL):
         return tuple(name for name, promise in known.items() if names or promise.is_checked)
-    asked = tuple(name.strip() for name in names.split(","))
-    unknown = [name for name in asked if name not in known]
+    requested = tuple(name.strip() for name in names.split(","))
+    unknown = [name for name in requested if name not in known]
     if unknown:
         raise ValueError(f"no promise {unknown[0]!r:.64}; known: {ALL}, {', '.join(known)}")
-    return asked
+    return requested
 
 
 def broken(record: Record, names: Iterable[str]) -> list[str]:
@@ -94,5 +94,5 @@ def broken(record: Record, names: Iterable[str]) -> list[str]:
         f"{promise.name}: {text}"
         for promise in PROMISES
         if promise.name in wanted
-        for text in promise.check(record)[:_TOLD_MAX]
+        for text in promise.check(record)[:_REPORTED_MAX]
     ]

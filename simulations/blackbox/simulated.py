@@ -62,7 +62,7 @@ class NodeEndpoint:
         self.state = StateServicer(node.engine, self.calls, system=SYSTEM)
 
 
-Ask = Callable[[NodeEndpoint, SimulatedNode, EdgeContext], Awaitable[Any]]
+Send = Callable[[NodeEndpoint, SimulatedNode, EdgeContext], Awaitable[Any]]
 
 
 class SimulatedMesh:
@@ -83,7 +83,7 @@ class SimulatedMesh:
         """Virtual time."""
         return self._scheduler.now_ns
 
-    def told(self, request: Request) -> None:
+    def on_completed(self, request: Request) -> None:
         """Adds a request's outcome to the trace, and records whether its node had yet to join a voter list."""
         node = self._mesh.nodes.get(request.node)
         if node is not None and node.is_ready:
@@ -107,7 +107,7 @@ class SimulatedMesh:
         async def unary(method: str, request: Any, timeout: float | None = None, *, metadata: Any = ()) -> Any:  # noqa: ASYNC109
             del metadata
             name = method.partition(".")[2]
-            return await self._ask(
+            return await self._call(
                 node,
                 timeout or GRACE_S,
                 lambda endpoint, _, context: getattr(endpoint.state, name)(whole(request), context),
@@ -117,9 +117,9 @@ class SimulatedMesh:
 
     async def invoke(self, node: str, actor: ActorRef, call: Invocation) -> Any:
         """Calls an actor at a node. For a delayed call, the reply means that the call is stored."""
-        return await self._ask(node, call.timeout_s, partial(_invoke, actor, call))
+        return await self._call(node, call.timeout_s, partial(_invoke, actor, call))
 
-    async def _ask(self, name: str, timeout_s: float, ask: Ask) -> Any:
+    async def _call(self, name: str, timeout_s: float, send: Send) -> Any:
         node = self._mesh.nodes.get(name)
         if name in self._mesh.off:
             await asyncio.sleep(timeout_s + GRACE_S)
@@ -128,7 +128,7 @@ class SimulatedMesh:
             raise NotConnected("the node is down", outcome="not_applied")
         answer: asyncio.Future[Any] = self._loop.create_future()
         self._open[answer] = node
-        node.when_ready(partial(self._send, node, partial(self._arrive, node, timeout_s, ask, answer)))
+        node.when_ready(partial(self._send, node, partial(self._arrive, node, timeout_s, send, answer)))
         try:
             async with asyncio.timeout(timeout_s + GRACE_S):
                 found = await answer
@@ -143,19 +143,19 @@ class SimulatedMesh:
     def _send(self, node: SimulatedNode, arrive: Callable[[], None]) -> None:
         node.loop.call_soon(arrive)
 
-    def _arrive(self, node: SimulatedNode, timeout_s: float, ask: Ask, answer: asyncio.Future[Any]) -> None:
+    def _arrive(self, node: SimulatedNode, timeout_s: float, send: Send, answer: asyncio.Future[Any]) -> None:
         known = self._endpoints.get(node.name)
         if known is None or known[0] is not node:
             known = self._endpoints[node.name] = (node, NodeEndpoint(node))
-        node.loop.create_task(self._serve(known[1], node, timeout_s, ask, answer))
+        node.loop.create_task(self._serve(known[1], node, timeout_s, send, answer))
 
     async def _serve(
-        self, endpoint: NodeEndpoint, node: SimulatedNode, timeout_s: float, ask: Ask, answer: asyncio.Future[Any]
+        self, endpoint: NodeEndpoint, node: SimulatedNode, timeout_s: float, send: Send, answer: asyncio.Future[Any]
     ) -> None:
         due_s = node.loop.time() + timeout_s
         try:
             async with asyncio.timeout(timeout_s + GRACE_S):
-                found = await ask(endpoint, node, EdgeContext(lambda: max(0.0, due_s - node.loop.time())))
+                found = await send(endpoint, node, EdgeContext(lambda: max(0.0, due_s - node.loop.time())))
         except Aborted as error:
             trailers = dict(error.trailers)
             found = error_for(trailers.get(ERROR_TRAILER, ""), str(error), _outcome(error.is_certain))
@@ -222,11 +222,11 @@ class BlackBoxWork(Workload):
     def unfinished(self) -> list[str]:
         """Reports outstanding replies and final reads. The final reads need all nodes to be up."""
         is_whole = all(name in self._nodes.nodes for name in self._nodes.names)
-        return ["black-box clients still wait for answers"] if is_whole and not self._work.is_done else []
+        return ["black-box clients are still waiting for replies"] if is_whole and not self._work.is_done else []
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
-        del was_peaceful
+        del was_fault_free
         self.record.clocks_erred = self._history.clocks_erred
         self.record.guests = frozenset(self._nodes.guests)
         return broken(self.record, self._plan.promises)

@@ -95,13 +95,13 @@ class BlackBox:
         return unequal | lacking
 
     async def _read_all(self, targets: set[str]) -> None:
-        def asked(*kinds: Kind) -> list[str]:
+        def targets_of(*kinds: Kind) -> list[str]:
             return [*dict.fromkeys(each.target for each in self._record.of(*kinds) if each.target in targets)]
 
         system = self._mesh.system
-        named = (asked(Kind.ADD, Kind.LATER, Kind.SHOW), TALLY), (asked(Kind.RING), BELL)
+        named = (targets_of(Kind.ADD, Kind.LATER, Kind.SHOW), TALLY), (targets_of(Kind.RING), BELL)
         actors = [ActorRef(system, name, kind) for names, kind in named for name in names]
-        sets, seats = asked(Kind.TOUCH), asked(Kind.SWAP, Kind.LOOK)
+        sets, seats = targets_of(Kind.TOUCH), targets_of(Kind.SWAP, Kind.LOOK)
         await asyncio.gather(*(self._read(node, actors, sets) for node in self._mesh.names))
         await asyncio.gather(*(self._read_seats(node, seats) for node in self._mesh.names))
 
@@ -133,9 +133,9 @@ class BlackBox:
             self._record.finals.setdefault(key, {})[node] = () if entry is None else (str(entry.value),)
 
 
-async def _until_answered(ask: Callable[[], Awaitable[Any]]) -> Any:
+async def _until_answered(send: Callable[[], Awaitable[Any]]) -> Any:
     while True:
         try:
-            return await ask()
+            return await send()
         except CallError:
             await asyncio.sleep(AGAIN_S)

@@ -15,10 +15,10 @@ from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.sdk.handles.locks import KEY_PREFIX
 from gossip.messages import MemberState
-from simulations.checks.deeds import deeds_of
+from simulations.checks.operations import operations_of
 from simulations.checks.specifications import SPECIFICATIONS, SUMS_SURVIVE_LOSS
 from simulations.checks.state import STATE_CHECKERS, watches_exact
-from simulations.checks.stops import check_in_peace, stops_answered
+from simulations.checks.stops import check_fault_free, stops_answered
 from simulations.clients.history import Call, FinalState, History, Outcome, Route, holds, touches
 from simulations.clients.state_clients import is_once
 from simulations.clients.workload import COUNTER, TTL_LONG_MS, TTL_SHORT_MS_MAX, is_brief, is_expiring, is_up_counter
@@ -40,7 +40,7 @@ def convergence(history: History, finals: Sequence[FinalState]) -> list[str]:
         if first.digest != other.digest:
             failures.append(f"{first.node} and {other.node} hold different bytes: {_difference(first, other)}")
         elif _lasting(first) != _lasting(other):
-            failures.append(f"{first.node} and {other.node} have equal digests, unequal values")
+            failures.append(f"{first.node} and {other.node} have equal digests but different values")
     return failures
 
 
@@ -71,9 +71,9 @@ def backups_whole(history: History, finals: Sequence[FinalState]) -> list[str]:
 
 
 def all_or_nothing(history: History, finals: Sequence[FinalState]) -> list[str]:
-    """No event is applied in part."""
+    """No event is partly applied."""
     return [
-        f"call {call.number} is applied in part on {final.node}: {_shown(call)}"
+        f"call {call.number} is partly applied on {final.node}: {_shown(call)}"
         for call in history.calls
         if call.event is not None
         for final in finals
@@ -118,8 +118,8 @@ def meaning(history: History, finals: Sequence[FinalState]) -> list[str]:
             continue
         done = [call for call in calls if call.event is not None or _promises_without_event(history, call)]
         for final in finals:
-            deeds = deeds_of(done, partial(_is_held, final))
-            problem = specification(deeds, final.values.get(key))
+            ops = operations_of(done, partial(_is_held, final))
+            problem = specification(ops, final.values.get(key))
             if problem:
                 failures.append(f"{key.key} on {final.node} {problem}")
     return failures
@@ -139,13 +139,13 @@ def expiry(history: History, finals: Sequence[FinalState]) -> list[str]:
             value = final.values.get(key)
             shown = value if isinstance(value, tuple | list) else ()
             failures += [
-                f"{key.key} on {final.node} lost what was to live long: {_shown(call)}"
+                f"{key.key} on {final.node} lost an update with a long TTL: {_shown(call)}"
                 for call in kept
                 if history.promised(call) and call.operations[0].arguments[0] not in shown
             ]
             over = all(call.completed_ns + TTL_SHORT_MS_MAX * MILLISECOND_NS < history.ended_ns for call in calls)
             if not kept and over and not history.clocks_erred and value is not None:
-                failures.append(f"{key.key} on {final.node} has expired and reads {value!r}")
+                failures.append(f"{key.key} on {final.node} has expired but reads {value!r}")
     return failures
 
 
@@ -153,7 +153,7 @@ def applied_once(history: History, finals: Sequence[FinalState]) -> list[str]:
     """No call takes effect twice, and a call that was reported as failed takes no effect."""
     del finals
     return [
-        f"call {call.number} to {call.node} was {call.outcome} and took {call.times_applied} events: {_shown(call)}"
+        f"call {call.number} to {call.node} was {call.outcome} and produced {call.times_applied} events: {_shown(call)}"
         for call in history.calls
         if call.times_applied > (0 if call.outcome is Outcome.FAILED else 1)
         # A call with an operation id may be repeated where its first event was lost; see `done_once`.
@@ -217,7 +217,7 @@ def progress(history: History, finals: Sequence[FinalState]) -> list[str]:
         took_ns = call.completed_ns - call.invoked_ns
         if call.route is not Route.STATE or call.level != "local" or took_ns <= PROMPT_NS or call.key in acted:
             continue
-        if took_ns > PROMPT_NS + history.held_up_ns(call.node, call.invoked_ns, call.completed_ns):
+        if took_ns > PROMPT_NS + history.stalled_ns(call.node, call.invoked_ns, call.completed_ns):
             failures.append(f"call {call.number} to {call.node} took {took_ns / 1e9:.1f} s: {_shown(call)}")
     return failures
 
@@ -238,11 +238,11 @@ def known_identities(history: History, finals: Sequence[FinalState]) -> list[str
     for final in finals:
         ids = {replica_id for _, replica_id in final.applied}
         if len(ids) > history.identities:
-            failures.append(f"{final.node} knows {len(ids)} replica ids, {history.identities} were made")
+            failures.append(f"{final.node} knows {len(ids)} replica ids, but only {history.identities} were created")
     return failures
 
 
-CONDUCT: Final[tuple[Checker, ...]] = (applied_once, answered, progress, nothing_queued)
+BEHAVIOUR_CHECKERS: Final[tuple[Checker, ...]] = (applied_once, answered, progress, nothing_queued)
 """The checkers that must pass even if peers send false data."""
 
 CHECKERS: Final[tuple[Checker, ...]] = (
@@ -278,9 +278,9 @@ def check_all(history: History, finals: Sequence[FinalState]) -> list[str]:
     ]
 
 
-def check_conduct(history: History, finals: Sequence[FinalState]) -> list[str]:
+def check_behaviour(history: History, finals: Sequence[FinalState]) -> list[str]:
     """Runs only the checkers that must pass even if a peer sends false data."""
-    return [f"{checker.__name__}: {failure}" for checker in CONDUCT for failure in checker(history, finals)]
+    return [f"{checker.__name__}: {failure}" for checker in BEHAVIOUR_CHECKERS for failure in checker(history, finals)]
 
 
 def amount_of(call: Call) -> int:
@@ -342,26 +342,26 @@ OWN_FAULTS: Final = ("HANDLER_ERROR", "INVALID_OPERATION", "MAILBOX_FULL", "TIME
 OFFERED_NS: Final = 100 * MILLISECOND_NS
 """By then hosts have offered their actors."""
 
-WAR_REPORTS: Final = ("alarm.", "link_down.", "member.died", "member.left", "member.suspected", "rejected.")
+FAULT_REPORTS: Final = ("alarm.", "link_down.", "member.died", "member.left", "member.suspected", "rejected.")
 """Prefixes of the reports that only a fault can explain, except for `OWN_REPORTS`."""
 
 OWN_REPORTS: Final = frozenset({"alarm.entry_large"})
 """Warnings about the clients' data, which are legitimate without faults."""
 
 
-def unexpected_in_peace(history: History, reports: Mapping[str, int]) -> list[str]:
+def unexpected_without_faults(history: History, reports: Mapping[str, int]) -> list[str]:
     """A run without faults has no suspicions, alarms or lost links, and no unexplained failures at level `local`."""
     failures = [
         f"{kind} was reported {count} times"
         for kind, count in sorted(reports.items())
-        if count and kind.startswith(WAR_REPORTS) and kind not in OWN_REPORTS
+        if count and kind.startswith(FAULT_REPORTS) and kind not in OWN_REPORTS
     ]
     for call in history.calls:
         is_own = call.reason.startswith(OWN_FAULTS) or call.level != "local"
         is_early = call.reason.startswith("UNKNOWN_ACTOR") and call.invoked_ns < OFFERED_NS
         if call.outcome is not Outcome.OK and not (is_own or is_early):
             failures.append(f"call {call.number} to {call.node} was {call.outcome}: {call.reason or _shown(call)}")
-    return failures + check_in_peace(history)
+    return failures + check_fault_free(history)
 
 
 IMPOSSIBLE: Final = ("alarm.audit_mismatch", "alarm.event_forged", "alarm.identity_doubled")
@@ -385,9 +385,11 @@ def unexpected_members(tables: Mapping[str, Mapping[str, MemberState]], *, runni
     expected = sorted(running)
     failures = []
     for node, table in sorted(tables.items()):
-        doubted = [name for name in expected if table.get(name) is not MemberState.ALIVE]
+        not_alive = [name for name in expected if table.get(name) is not MemberState.ALIVE]
         present = (MemberState.ALIVE, MemberState.SUSPECT)
-        ghosts = sorted(name for name, state in table.items() if name not in expected and state in present)
-        if doubted or ghosts:
-            failures.append(f"{node} doubts {doubted}, which run, and believes in {ghosts}, which do not")
+        phantoms = sorted(name for name, state in table.items() if name not in expected and state in present)
+        if not_alive or phantoms:
+            failures.append(
+                f"{node} does not list running nodes {not_alive} as alive, and lists stopped nodes {phantoms}"
+            )
     return failures

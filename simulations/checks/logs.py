@@ -16,7 +16,7 @@ EXPLAINED: Final = frozenset(
 """Logged errors that injected faults can cause."""
 
 
-class _Complaints(logging.Handler):
+class _FailureHandler(logging.Handler):
     def __init__(self, failed: Callable[[str], None]) -> None:
         super().__init__(logging.ERROR)
         self._failed = failed
@@ -33,7 +33,7 @@ def complaints(failed: Callable[[str], None]) -> Iterator[None]:
     """Reports errors that are logged while the context is active, and suppresses all other log output."""
     logger = logging.getLogger(LOGGER)
     before = logger.level, logger.propagate
-    handler = _Complaints(failed)
+    handler = _FailureHandler(failed)
     logger.addHandler(handler)
     logger.setLevel(logging.ERROR)
     logger.propagate = False

@@ -16,7 +16,7 @@ MemberChecker = Callable[[History], list[str]]
 _CLOCK_SLACK: Final = 8
 
 
-def death_follows_doubt(history: History) -> list[str]:
+def death_follows_suspicion(history: History) -> list[str]:
     """A member is declared dead at an incarnation only after it was suspected at that incarnation."""
     suspected: set[tuple[str, int]] = set()
     failures = []
@@ -25,16 +25,14 @@ def death_follows_doubt(history: History) -> list[str]:
         if note.change is MemberChange.SUSPECTED:
             suspected.add(who)
         elif note.change is MemberChange.DIED and who not in suspected:
-            failures.append(
-                f"{note.node} took {note.member} for dead at incarnation {note.incarnation}, which nobody doubted"
-            )
+            failures.append(f"{note.node} declared {note.member} dead at unsuspected incarnation {note.incarnation}")
     return failures
 
 
-def life_is_newer(history: History) -> list[str]:
+def refutation_is_newer(history: History) -> list[str]:
     """Only a higher incarnation, which only the member itself can issue, refutes a suspicion or a death."""
     return [
-        f"{note.node} took {note.member} for alive at incarnation {note.incarnation}, after {note.before}"
+        f"{note.node} declared {note.member} alive at incarnation {note.incarnation}, after {note.before}"
         for note in history.conclusions
         if note.change in (MemberChange.REFUTED, MemberChange.JOINED)
         and note.before is not None
@@ -42,16 +40,20 @@ def life_is_newer(history: History) -> list[str]:
     ]
 
 
-def answers_come_from_the_living(history: History) -> list[str]:
+def acks_come_from_running_nodes(history: History) -> list[str]:
     """A probe is acknowledged only by a process that ran at some time during the probe."""
     return [
-        f"{answer.node} had an answer of {answer.member} at {answer.ended_ns / 1e9:.2f} s, which was down"
+        f"{answer.node} got an ack from {answer.member} at {answer.ended_ns / 1e9:.2f} s, which was down"
         for answer in history.answers
         if not _ran_between(history, answer.member, answer.ended_ns - answer.took_ns, answer.ended_ns)
     ]
 
 
-MEMBER_CHECKERS: Final[tuple[MemberChecker, ...]] = (death_follows_doubt, life_is_newer, answers_come_from_the_living)
+MEMBER_CHECKERS: Final[tuple[MemberChecker, ...]] = (
+    death_follows_suspicion,
+    refutation_is_newer,
+    acks_come_from_running_nodes,
+)
 """All membership checkers."""
 
 

@@ -38,7 +38,7 @@ def reads_at_levels(history: History, finals: Sequence[FinalState]) -> list[str]
         elements = {key: set(_elements(value)) for key, value in shown.items()}
         failures += [
             f"{'list' if read.is_list else 'read'} {read.number} of {read.key.key} by {read.route} at {read.level} on "
-            f"{read.node} lacks what call {call.number} to {call.node} had added at {call.level}"
+            f"{read.node} lacks the update of call {call.number} to {call.node} at {call.level}"
             for call in written
             if (is_sure(call.key) if read.is_list else call.key == read.key)
             and call.completed_ns < read.invoked_ns
@@ -73,17 +73,17 @@ def batches_whole(history: History, finals: Sequence[FinalState]) -> list[str]:
         if read.is_list and read.outcome is Outcome.OK and isinstance(read.value, Mapping):
             shown = read.value
             torn = _torn(batches, shown)
-            failures += [f"read {read.number} on {read.node} shows a part of {text}" for text in torn]
+            failures += [f"read {read.number} on {read.node} shows only part of {text}" for text in torn]
     for final in finals:
         held = {key.key: value for key, value in final.values.items()}
-        failures += [f"{final.node} holds a part of {text}" for text in _torn(batches, held)]
+        failures += [f"{final.node} holds only part of {text}" for text in _torn(batches, held)]
     return failures
 
 
 def done_once(history: History, finals: Sequence[FinalState]) -> list[str]:
     """An update that is retried with the same operation id is applied at most once on every node."""
     return [
-        f"call {call.number} to {call.node} was sent {call.attempts} times and done {count} times on {final.node}"
+        f"call {call.number} to {call.node} was sent {call.attempts} times and applied {count} times on {final.node}"
         for call in history.calls
         if call.operation_id and len(call.events) > 1 and not history.may_repeat(call)
         for final in finals
@@ -133,7 +133,7 @@ def watches_exact(history: History, finals: Sequence[FinalState]) -> list[str]:
             for key, value in final.values.items()
             if key.key.startswith(watch.prefix) and watch.type_name in ("", key.type_name)
         }
-        failures += [f"reader {watch.reader} of {final.node} {text}" for text in model.unlike(held)]
+        failures += [f"reader {watch.reader} of {final.node} {text}" for text in model.differences(held)]
     return failures
 
 
@@ -185,7 +185,7 @@ def _has_applied(read: Call, call: Call) -> bool:
 def _too_early(read: Call, added: Sequence[Call]) -> list[str]:
     return [
         f"read {read.number} of {read.key.key} on {read.node} lacks what call {call.number} added, "
-        f"{_expires_ms(call) - read.most_ms} ms before its time by most clocks"
+        f"{_expires_ms(call) - read.most_ms} ms before its expiry by most clocks"
         for call in added
         if _has_applied(read, call)
         and read.most_ms < _expires_ms(call)
@@ -199,11 +199,13 @@ def _too_late(history: History, read: Call, added: Sequence[Call]) -> list[str]:
     if not _elements(read.value) or any(call.ttl_ms is None for call in added):
         return []
     last_ms = max((_expires_ms(call) for call in added if call.invoked_ns <= read.completed_ns), default=0)
-    held_up_ms = history.held_up_ns(read.node, read.invoked_ns - LATE_MS * MILLISECOND_NS, read.completed_ns)
-    late_ms = read.wall_ms - last_ms - LATE_MS - held_up_ms // MILLISECOND_NS
+    stalled_ms = history.stalled_ns(read.node, read.invoked_ns - LATE_MS * MILLISECOND_NS, read.completed_ns)
+    late_ms = read.wall_ms - last_ms - LATE_MS - stalled_ms // MILLISECOND_NS
     if late_ms <= 0:
         return []
-    return [f"read {read.number} of {read.key.key} on {read.node} shows what expired {late_ms + LATE_MS} ms before"]
+    return [
+        f"read {read.number} of {read.key.key} on {read.node} shows an entry that expired {late_ms + LATE_MS} ms before"
+    ]
 
 
 def _back(history: History, reads: Sequence[Call], added: Sequence[Call]) -> list[str]:

@@ -21,15 +21,15 @@ def stops_answered(history: History, finals: Sequence[FinalState]) -> list[str]:
     ]
 
 
-def check_in_peace(history: History) -> list[str]:
+def check_fault_free(history: History) -> list[str]:
     """Runs the checks that hold only without faults, because a host crash or a lost link reroutes calls."""
-    return stopped_behind_calls(history) + none_forgotten(history)
+    return stop_waits_for_calls(history) + none_forgotten(history)
 
 
-def stopped_behind_calls(history: History) -> list[str]:
+def stop_waits_for_calls(history: History) -> list[str]:
     """Stopping an actor completes the calls that its node had already passed to it."""
     return [
-        f"call {call.number} to {call.node} waited for {stop.actor} when that was stopped there, and ended later"
+        f"call {call.number} to {call.node} waited for {stop.actor} during its stop, and completed after the stop"
         for stop in history.stops
         if stop.outcome is Outcome.OK
         for call in history.calls
@@ -46,7 +46,7 @@ def none_forgotten(history: History) -> list[str]:
     """A call reactivates a stopped actor: no call times out while later calls are served."""
     calls = [call for call in history.calls if call.route is Route.ACTOR and call.level == "local"]
     return [
-        f"call {call.number} to {call.key.key} at {call.node} was forgotten: {call.reason}, and call {later.number} ran"
+        f"call {call.number} to {call.key.key} at {call.node} was dropped: {call.reason}, and call {later.number} ran"
         for call in calls
         if call.reason.startswith("TIMEOUT")
         for later in calls

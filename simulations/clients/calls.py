@@ -15,7 +15,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.messages import CallExtra, HostId, ReplyColumns
 from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1.values_pb2 import Value
-from simulations.clients.history import Call, Outcome, Route, told_by
+from simulations.clients.history import Call, Outcome, Route, outcome_of_failure
 from simulations.clients.workload import Done
 from simulations.world.edge import Aborted, Edge
 from simulations.world.hosts import APPLY, CALL_LABEL
@@ -71,7 +71,7 @@ class CallServer:
                     call.value = values.plain_from_value(Value.FromString(payload))[1]
                 self._complete(number, Outcome.OK, "")
         for failure in columns.failures:
-            self._complete(failure.id, *told_by(failure))
+            self._complete(failure.id, *outcome_of_failure(failure))
 
     def _begin(self, call: Call) -> None:
         if call.level != "local":
@@ -88,8 +88,8 @@ class CallServer:
             )
             level_name = WRITE_LEVEL_METADATA if call.is_update else READ_LEVEL_METADATA
             extra = CallExtra({CALL_LABEL: str(call.number), level_name: call.level}, None)
-            asked = (call.number, address, action, type_url, payload, timeout_ms, extra)
-            self._engine.woken().invoke(self._caller, [asked])
+            invocation = (call.number, address, action, type_url, payload, timeout_ms, extra)
+            self._engine.woken().invoke(self._caller, [invocation])
         elif call.is_update:
             level = parse_level(call.level)
             update = Update(call.key, label(call), level=level, ttl_ms=call.ttl_ms, timeout_ms=timeout_ms)

@@ -34,7 +34,7 @@ class Outcome(enum.StrEnum):
     UNKNOWN = "unknown"
 
 
-def told_by(failure: CallFailure) -> tuple[Outcome, str]:
+def outcome_of_failure(failure: CallFailure) -> tuple[Outcome, str]:
     """Returns the outcome and the reason that a failure gives the client."""
     outcome = Outcome.FAILED if failure.outcome is CallOutcome.NOT_APPLIED else Outcome.UNKNOWN
     return outcome, f"{failure.code.name}: {failure.message}"
@@ -219,7 +219,7 @@ class History:
         still_lost: (node, time) of each lost disk whose node had not caught up when another disk was lost.
         has_second_mesh: most nodes lost their disks, and formed a new mesh because they could not reach the others.
             When the meshes met, the later write of each single-writer state replaced the earlier write.
-        held_up: (node, from, to) of each time that a process was stopped, slowed down, or waited for its disk.
+        stalled_spans: (node, from, to) of each time that a process was stopped, slowed down, or waited for its disk.
         identities: how many replica ids were made.
         updates: how often an update was applied.
         conclusions: the membership changes of all nodes, in order.
@@ -237,7 +237,7 @@ class History:
     wipes: list[tuple[str, int]] = field(default_factory=list)
     still_lost: list[tuple[str, int]] = field(default_factory=list)
     has_second_mesh: bool = False
-    held_up: list[tuple[str, int, int]] = field(default_factory=list)
+    stalled_spans: list[tuple[str, int, int]] = field(default_factory=list)
     identities: int = 0
     updates: int = 0
     ended_ns: int = 0
@@ -296,19 +296,19 @@ class History:
             if call.event is None or call.may_be_lost or not (interval_ms := durability(call.key)):
                 continue
             since_ns = max(call.at_risk_ns, call.completed_ns or now_ns)
-            written_ns = since_ns + interval_ms * MILLISECOND_NS + WRITTEN_NS + self.all_held_up_ns(since_ns, now_ns)
+            written_ns = since_ns + interval_ms * MILLISECOND_NS + WRITTEN_NS + self.all_stalled_ns(since_ns, now_ns)
             if interval_ms == NEVER_MS or now_ns <= written_ns:
                 call.at_risk_ns = now_ns
                 call.may_be_lost = not any(holds(applied, call.event) for applied in holders)
 
-    def all_held_up_ns(self, start_ns: int, end_ns: int) -> int:
+    def all_stalled_ns(self, start_ns: int, end_ns: int) -> int:
         """Returns the sum of all nodes' stall times in an interval. Overlapping stalls each count."""
-        return sum(max(0, min(end_ns, last) - max(start_ns, first)) for _, first, last in self.held_up)
+        return sum(max(0, min(end_ns, last) - max(start_ns, first)) for _, first, last in self.stalled_spans)
 
-    def held_up_ns(self, node: str, start_ns: int, end_ns: int) -> int:
+    def stalled_ns(self, node: str, start_ns: int, end_ns: int) -> int:
         """Returns a node's stall time in an interval. Overlapping stalls each count."""
         return sum(
-            max(0, min(end_ns, last) - max(start_ns, first)) for name, first, last in self.held_up if name == node
+            max(0, min(end_ns, last) - max(start_ns, first)) for name, first, last in self.stalled_spans if name == node
         )
 
     def wipes_between(self, node: str, start_ns: int, end_ns: int) -> bool:

@@ -221,6 +221,6 @@ BATCHED: Final = frozenset(
 )
 """Types for which a call may hold several operations.
 
-In other types an operation may be a no-op, such as enabling an enabled flag. A no-op must not count as a deed, and an
+In other types an operation may be a no-op, such as enabling an enabled flag. A no-op must not count as a write, and an
 event does not reveal which of its operations were no-ops.
 """

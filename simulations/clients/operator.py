@@ -84,10 +84,10 @@ class Stopper:
             record = StopRecord(node=node.name, actor=actor.name, invoked_ns=self._scheduler.now_ns)
             self._history.stops.append(record)
             self._trace.note("stop_actor", node.name, actor.name)
-            node.loop.call_soon(lambda: node.loop.create_task(self._ask(node, actor, record)))
+            node.loop.call_soon(lambda: node.loop.create_task(self._send(node, actor, record)))
         self.start()
 
-    async def _ask(self, node: SimulatedNode, actor: ActorAddress, record: StopRecord) -> None:
+    async def _send(self, node: SimulatedNode, actor: ActorAddress, record: StopRecord) -> None:
         named = actor_pb2.ActorId(system=actor.system, name=actor.name, parent=actor.parent)
         try:
             await node.calls.edge.actors.Stop(actors_pb2.StopActorsRequest(actors=[named]), EdgeContext())

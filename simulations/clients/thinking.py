@@ -7,7 +7,7 @@ from typing import Protocol
 from simulations.world.scheduler import Scheduler
 
 
-class Habits(Protocol):
+class ThinkSettings(Protocol):
     """The parameters of closed-loop clients: their think time, and how often they stay at their node."""
 
     @property
@@ -31,14 +31,14 @@ class ThinkingClient:
     """Base class of closed-loop clients. Subclasses implement `_call`.
 
     Args:
-        habits: think time and stickiness.
+        settings: think time and stickiness.
         mesh: the nodes to call.
         rng: the random stream that chooses the client's calls and their timing.
         scheduler: provides virtual time.
     """
 
-    def __init__(self, habits: Habits, mesh: Mesh, *, rng: random.Random, scheduler: Scheduler) -> None:
-        self._habits = habits
+    def __init__(self, settings: ThinkSettings, mesh: Mesh, *, rng: random.Random, scheduler: Scheduler) -> None:
+        self._settings = settings
         self._mesh = mesh
         self._rng = rng
         self._scheduler = scheduler
@@ -54,13 +54,13 @@ class ThinkingClient:
         self._is_stopped = True
 
     def _think(self, _answered: object = None) -> None:
-        self._scheduler.after(int(self._rng.expovariate(1 / self._habits.think_ns_mean)), self._go_on)
+        self._scheduler.after(int(self._rng.expovariate(1 / self._settings.think_ns_mean)), self._next_call)
 
-    def _go_on(self) -> None:
+    def _next_call(self) -> None:
         if self._is_stopped:
             return
         names = self._mesh.names
-        if self._rng.random() >= self._habits.stickiness or self._node not in names:
+        if self._rng.random() >= self._settings.stickiness or self._node not in names:
             self._node = self._rng.choice(names)
         self._call()
 

@@ -41,12 +41,12 @@ class WatchModel:
         if event.kind in ("present", "absent"):
             return self._shown(key, event)
         if not self.is_complete:
-            return f"{event.kind} came before the snapshot was complete: {key.key}"
+            return f"{event.kind} arrived before the snapshot was complete: {key.key}"
         if event.kind == "deleted":
             return self._deleted(key, event)
         return self._changed(key, event)
 
-    def unlike(self, entries: Mapping[EntryKey, PlainValue]) -> list[str]:
+    def differences(self, entries: Mapping[EntryKey, PlainValue]) -> list[str]:
         """Returns the differences between the model and a node's entries, as messages."""
         theirs = {key: _kept(key, _as_read(key, value)) for key, value in entries.items()}
         differing = [
@@ -63,17 +63,17 @@ class WatchModel:
 
     def _shown(self, key: EntryKey, event: WatchEvent) -> str:
         if self.is_complete or key in self.entries:
-            return f"{key.key} came twice in a snapshot, or behind it"
+            return f"{key.key} arrived twice in a snapshot, or after its end"
         if event.kind == "present":
             self.entries[key] = _kept(key, event.value)
         return ""
 
     def _deleted(self, key: EntryKey, event: WatchEvent) -> str:
         if key not in self.entries:
-            return f"{key.key} was deleted and had not been shown"
+            return f"{key.key} was deleted but had never been shown"
         before = self.entries.pop(key)
         if event.old_value is not None and not is_same(before, _kept(key, event.old_value)):
-            return f"{key.key} was deleted from {event.old_value!r:.80} and had been shown as {before!r:.80}"
+            return f"{key.key} was deleted from {event.old_value!r:.80} but had been shown as {before!r:.80}"
         return ""
 
     def _changed(self, key: EntryKey, event: WatchEvent) -> str:
@@ -84,11 +84,11 @@ class WatchModel:
             return self._map_changed(key, before, event.change)
         self.entries[key] = event.value
         if not is_same(before, event.old_value):
-            return f"{key.key} changed from {event.old_value!r:.80} and had been shown as {before!r:.80}"
+            return f"{key.key} changed from {event.old_value!r:.80} but had been shown as {before!r:.80}"
         # An activation rewrites the opaque state that it found under its own ballot.
         is_rewritten = isinstance(event.value, JsonState)
         if is_same(event.value, event.old_value) and before is not None and not is_rewritten:
-            return f"{key.key} changed to what it was: {event.value!r:.80}"
+            return f"{key.key} changed to its previous value: {event.value!r:.80}"
         return ""
 
     def _set_changed(self, key: EntryKey, before: PlainValue, change: SetChange) -> str:
@@ -98,8 +98,8 @@ class WatchModel:
         held |= {_name(item): item for item in change.added}
         self.entries[key] = held
         if doubled or missing:
-            return f"{key.key} got {doubled!r:.80}, which it had, and lost {missing!r:.80}, which it had not"
-        return "" if change.added or change.removed or before is None else f"{key.key} changed in nothing"
+            return f"{key.key} got {doubled!r:.80}, which it already had, and lost {missing!r:.80}, which it never had"
+        return "" if change.added or change.removed or before is None else f"{key.key} has an empty change"
 
     def _map_changed(self, key: EntryKey, before: PlainValue, change: MapChange) -> str:
         held = dict(before) if isinstance(before, Mapping) else {}
@@ -114,9 +114,9 @@ class WatchModel:
         held |= change.added
         self.entries[key] = held
         if wrong:
-            return f"{key.key} changed at {wrong!r:.80}, and these had been shown as something else"
+            return f"{key.key} changed at {wrong!r:.80}, but other old values had been shown there"
         is_empty = not (change.added or change.removed or change.changed)
-        return f"{key.key} changed in nothing" if is_empty and before is not None else ""
+        return f"{key.key} has an empty change" if is_empty and before is not None else ""
 
 
 _MISSING: Final = object()

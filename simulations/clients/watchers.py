@@ -147,8 +147,8 @@ class Reader:
         self._history = history
         self._trace = trace
         self._prefix, self._type_name = rng.choice(SELECTIONS)
-        self._is_calm = False
-        self._calmed = asyncio.Event()
+        self._are_faults_stopped = False
+        self._faults_stopped = asyncio.Event()
         self._connection: Connection | None = None
         self._node = ""
         self._model = WatchModel()
@@ -160,10 +160,10 @@ class Reader:
         """Begins to watch."""
         self.loop.call_soon(lambda: self.loop.create_task(self._watch()))
 
-    def calm(self) -> None:
+    def stop_faults(self) -> None:
         """Ends the reader's faults: it reconnects if necessary, reads promptly and keeps its connection."""
-        self._is_calm = True
-        self.loop.call_soon(self._calmed.set)
+        self._are_faults_stopped = True
+        self.loop.call_soon(self._faults_stopped.set)
 
     def lost(self, node: SimulatedNode) -> None:
         """Breaks the connection if it leads to this node, whose process has ended."""
@@ -176,15 +176,17 @@ class Reader:
 
     def is_unlucky(self) -> bool:
         """Randomly decides whether the connection breaks now."""
-        return not self._is_calm and self._rng.random() < self._plan.away
+        return not self._are_faults_stopped and self._rng.random() < self._plan.away
 
-    def unwell(self) -> list[str]:
+    def pending_problems(self) -> list[str]:
         """Returns the reasons why the reader's view does not match its node yet."""
         node = self._mesh.nodes.get(self._node)
         if node is None or not node.is_ready or not self._model.is_complete:
             return [f"reader {self._number} has no complete snapshot"]
         values = {view.key: view.value() for view in node.replica.entries(SYSTEM, self._prefix)}
-        return [f"reader {self._number} of {self._node} {text}" for text in self._model.unlike(self.selected(values))]
+        return [
+            f"reader {self._number} of {self._node} {text}" for text in self._model.differences(self.selected(values))
+        ]
 
     def selected(self, values: Mapping[EntryKey, PlainValue]) -> Mapping[EntryKey, PlainValue]:
         """Returns the entries of the watched type."""
@@ -214,12 +216,12 @@ class Reader:
             try:
                 async for event in watch_events(self._dial, request):
                     self._take(record, event)
-                    if plan.slow_ns_max and not self._is_calm:
+                    if plan.slow_ns_max and not self._are_faults_stopped:
                         await asyncio.sleep(rng.randint(0, plan.slow_ns_max) / SECOND_NS)
             except Broken:
                 await asyncio.sleep(NOBODY_S)
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._calmed.wait(), rng.randint(0, plan.away_ns_max) / SECOND_NS)
+                    await asyncio.wait_for(self._faults_stopped.wait(), rng.randint(0, plan.away_ns_max) / SECOND_NS)
 
     def _take(self, record: WatchRecord, event: WatchEvent) -> None:
         record.steps.append((self._node, event))

@@ -1,9 +1,9 @@
-"""Actor definitions of workflows. An *errand* is one client's call and the effects that its first handler requests.
+"""Actor definitions of workflows. A *flow* is one client's call and the effects that its first handler requests.
 
 | actor | state | does | where |
 |---|---|---|---|
-| `clerk` | replicated | asks for effects, a broadcast, a pipe or a forward | on every node with a host |
-| `runner` | none | all that the clerk asks for, and listens | at its owner |
+| `clerk` | replicated | requests effects, a broadcast, a pipe or a forward | on every node with a host |
+| `runner` | none | runs what the clerk requests, and subscribes | at its owner |
 | `page` | replicated | listens, with the default action | on every node with a host |
 | `fan`, its instances `fan-N` | replicated | listen from their first call on | on every node with a host |
 
@@ -42,34 +42,34 @@ def piped(number: int) -> int:
 class FlowHandlers:
     """The handlers on one host."""
 
-    def __init__(self, node: str, *, book: FlowHistory, scheduler: Scheduler) -> None:
+    def __init__(self, node: str, *, flow_history: FlowHistory, scheduler: Scheduler) -> None:
         self._node = node
-        self._book = book
+        self._flow_history = flow_history
         self._scheduler = scheduler
 
-    def note(self, ctx: Context[Any], errand: int, part: Part, index: int = 0) -> None:
+    def note(self, ctx: Context[Any], flow: int, part: Part, index: int = 0) -> None:
         """Records a run of a handler."""
         now_ns = self._scheduler.now_ns
-        step = Step(errand=errand, actor=ctx.actor, part=part, index=index, node=self._node, at_ns=now_ns)
-        self._book.steps.append(step)
+        step = Step(flow=flow, actor=ctx.actor, part=part, index=index, node=self._node, at_ns=now_ns)
+        self._flow_history.steps.append(step)
 
     def begin(self, ctx: Context[Any], number: int) -> Any:
-        """Handles a client's call, and requests the effects that its `Errand` specifies."""
-        errand = self._book.errands[number]
+        """Handles a client's call, and requests the effects that its `Flow` specifies."""
+        flow = self._flow_history.flows[number]
         self.note(ctx, number, Part.BEGIN)
-        if errand.is_kept:
+        if flow.is_stored:
             ctx.state.add(str(number))
-        for index in range(errand.effects):
+        for index in range(flow.effects):
             ctx.effect(RUNNER.name, Part.EFFECT, [number, index])
-        if errand.is_told:
+        if flow.broadcasts:
             ctx.broadcast(TOPIC, number)
-        if errand.fails:
+        if flow.fails:
             raise HandlerFailed("drawn")
-        if errand.way is Way.PIPE:
+        if flow.way is Way.PIPE:
             return ctx.pipe(RUNNER.name, Part.FINISH, piped(number))
-        if errand.way is Way.NONE:
+        if flow.way is Way.NONE:
             return piped(number)
-        return ctx.forward(RUNNER.name, Part.AGAIN if errand.way is Way.RING else Part.FINISH)
+        return ctx.forward(RUNNER.name, Part.AGAIN if flow.way is Way.RING else Part.FINISH)
 
     def declare(self, system: System) -> None:
         """Declares the actors on a host."""

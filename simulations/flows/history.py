@@ -1,4 +1,4 @@
-"""History of workflows and topics: errands (client calls), the handlers that ran, and the messages received.
+"""History of workflows and topics: flows (client calls), the handlers that ran, and the messages received.
 
 The checkers of workflows look at nothing else.
 """
@@ -33,19 +33,19 @@ class Part(enum.StrEnum):
 
 
 @dataclass(slots=True, kw_only=True)
-class Errand:
+class Flow:
     """A client's call that starts a workflow, with the effects that its first handler must request.
 
     Attributes:
-        number: the errand's position in the history, which is also the call's argument.
+        number: the flow's position in the history, which is also the call's argument.
         node: the node that was called.
         actor: the actor that the client calls.
         action: the action that the client calls.
         effects: the number of side effects that the handler requests.
-        is_told: whether the handler broadcasts the number.
+        broadcasts: whether the handler broadcasts the number.
         way: how the workflow continues, which determines the reply.
         fails: the handler raises an error after it has requested all effects.
-        is_kept: the handler writes the number into its state.
+        is_stored: the handler writes the number into its state.
         invoked_ns, completed_ns: when the call began, and when the client learned its outcome.
         outcome: the outcome as the client knows it.
         reason: the node's error message.
@@ -57,10 +57,10 @@ class Errand:
     actor: ActorAddress
     action: Part = Part.BEGIN
     effects: int = 0
-    is_told: bool = False
+    broadcasts: bool = False
     way: Way = Way.NONE
     fails: bool = False
-    is_kept: bool = True
+    is_stored: bool = True
     invoked_ns: int
     completed_ns: int = 0
     outcome: Outcome = Outcome.OPEN
@@ -73,15 +73,15 @@ class Step:
     """One run of a handler.
 
     Attributes:
-        errand: the number of the errand.
+        flow: the number of the flow.
         actor: the name of the actor.
         part: the handler's role in the workflow.
-        index: the position among the errand's side effects.
+        index: the position among the flow's side effects.
         node: the node whose host ran the handler.
         at_ns: the virtual time of the run.
     """
 
-    errand: int
+    flow: int
     actor: str
     part: Part
     index: int = 0
@@ -90,10 +90,10 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
-    """A message that a client received: its errand number, its publisher, and how many were dropped before it."""
+class Received:
+    """A message that a client received: its flow number, its publisher, and how many were dropped before it."""
 
-    errand: int
+    flow: int
     publisher: str
     lagged: int
 
@@ -103,22 +103,22 @@ class Subscription:
     """One subscription of a client, from its request until the client or the node is gone.
 
     Attributes:
-        ear: the number of the subscribing client.
+        subscriber: the number of the subscribing client.
         node: the node that the client subscribed at.
         opened_ns: when the node confirmed the subscription; None until then.
         closed_ns: when the subscription ended; None until then.
-        heard: the received messages, in order.
+        received: the received messages, in order.
     """
 
-    ear: int
+    subscriber: int
     node: str
     opened_ns: int | None = None
     closed_ns: int | None = None
-    heard: list[Heard] = field(default_factory=list)
+    received: list[Received] = field(default_factory=list)
 
-    def has_heard(self, errand: int) -> bool:
-        """Whether the client received this errand's broadcast."""
-        return any(message.errand == errand for message in self.heard)
+    def has_received(self, flow: int) -> bool:
+        """Whether the client received this flow's broadcast."""
+        return any(message.flow == flow for message in self.received)
 
 
 @dataclass(slots=True)
@@ -126,26 +126,26 @@ class FlowHistory:
     """Everything recorded about workflows and topics in one run.
 
     Attributes:
-        errands: the clients' calls, in order of their start.
+        flows: the clients' calls, in order of their start.
         steps: the handler runs, in order of their start.
         sessions: the clients' subscriptions, in order of their start.
     """
 
-    errands: list[Errand] = field(default_factory=list)
+    flows: list[Flow] = field(default_factory=list)
     steps: list[Step] = field(default_factory=list)
     sessions: list[Subscription] = field(default_factory=list)
 
     def steps_of(self) -> dict[int, list[Step]]:
-        """Returns the handler runs of each workflow, by the number of the errand (the client call) that began it."""
+        """Returns the handler runs of each workflow, by the number of the flow (the client call) that began it."""
         found: dict[int, list[Step]] = {}
         for step in self.steps:
-            found.setdefault(step.errand, []).append(step)
+            found.setdefault(step.flow, []).append(step)
         return found
 
-    def begun(self) -> Iterator[tuple[Errand, Step, list[Step]]]:
-        """Yields each errand whose first handler ran, with that step and the later steps."""
+    def begun(self) -> Iterator[tuple[Flow, Step, list[Step]]]:
+        """Yields each flow whose first handler ran, with that step and the later steps."""
         steps_of = self.steps_of()
-        for errand in self.errands:
-            first, *rest = steps_of.get(errand.number, (None,))
-            if first is not None and errand.action is Part.BEGIN:
-                yield errand, first, rest
+        for flow in self.flows:
+            first, *rest = steps_of.get(flow.number, (None,))
+            if first is not None and flow.action is Part.BEGIN:
+                yield flow, first, rest

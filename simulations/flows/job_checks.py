@@ -28,7 +28,7 @@ def justified_outcomes(order: Order) -> Iterator[str]:
     returned = {each.serial for each in order.executions if each.has_returned}
     for report in order.reports:
         if report.generation and not order.is_retried:
-            yield f"{order.id} was started again, although nobody has retried it"
+            yield f"{order.id} was started again, without a retry"
         causes = {
             CANCELLED: order.is_cancelled,
             "timeout": order.timeout_ms > 0,
@@ -37,7 +37,7 @@ def justified_outcomes(order: Order) -> Iterator[str]:
             "host_lost": True,
         }
         if not (report.outcome in returned if isinstance(report.outcome, int) else causes.get(report.outcome)):
-            yield f"{order.id} was {report.outcome!r} at {report.node}, which nothing explains"
+            yield f"{order.id} was {report.outcome!r} at {report.node}, without a cause"
             return
 
 
@@ -62,7 +62,7 @@ def one_execution_at_a_time(order: Order) -> Iterator[str]:
         for earlier in order.executions[:number]:
             is_told = earlier.node == later.node or (earlier.node in later.linked and not later.was_isolated)
             if is_told and earlier.ended_ns > later.began_ns + NOTICE_NS and not earlier.was_isolated:
-                yield f"{order.id} began on {later.node} and continued on {earlier.node}, to which there was a link"
+                yield f"{order.id} began on {later.node} and continued on {earlier.node}, although the two were linked"
 
 
 def healthy_owners_keep_their_jobs(order: Order) -> Iterator[str]:
@@ -75,7 +75,7 @@ def healthy_owners_keep_their_jobs(order: Order) -> Iterator[str]:
             yield f"{order.id} was taken from healthy {earlier.node}, and began again on {later.node}"
 
 
-def no_repeat_in_peace(order: Order) -> Iterator[str]:
+def no_repeat_without_faults(order: Order) -> Iterator[str]:
     """Without faults, a job runs again only after an error or a timeout of its own."""
     if order.timeout_ms:
         return

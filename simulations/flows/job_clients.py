@@ -70,19 +70,19 @@ class JobEndpoint:
 
     async def result(self, node: SimulatedNode, order: Order) -> None:
         """Waits for the outcome of a job."""
-        await self._ask(node, order, JobRequest(id=order.id, until_end=True, wait_ms=RESULT_WAIT_MS))
+        await self._send(node, order, JobRequest(id=order.id, until_end=True, wait_ms=RESULT_WAIT_MS))
 
     async def cancel(self, node: SimulatedNode, order: Order) -> None:
         """Cancels a job."""
         order.is_cancelled = True
-        await self._ask(node, order, JobRequest(id=order.id, cancel=True))
+        await self._send(node, order, JobRequest(id=order.id, cancel=True))
 
     async def retry(self, node: SimulatedNode, order: Order) -> None:
         """Retries a job if it is a dead letter."""
         order.is_retried = True
         await self._calls_of(node).ask(lambda calls, caller, number: calls.retry(caller, number, order.id))
 
-    async def _ask(self, node: SimulatedNode, order: Order, request: JobRequest) -> None:
+    async def _send(self, node: SimulatedNode, order: Order, request: JobRequest) -> None:
         try:
             state = await job_state(node.engine, self._calls_of(node), self._access, request)
         except (Failed, CommitLost):

@@ -38,7 +38,7 @@ def _between(node: str, *others: str) -> list[Path]:
 def _verdict(run: Run, work: JobWork, *once: Order) -> list[str]:
     """Returns the broken guarantees; each of these jobs must have run exactly once."""
     wrong = [f"{job.id} ran on {[each.node for each in job.executions]}" for job in once if len(job.executions) != 1]
-    return [*run.cluster.breakages, *work.verdict(was_peaceful=False), *wrong]
+    return [*run.cluster.breakages, *work.verdict(was_fault_free=False), *wrong]
 
 
 def isolated_node_returns_during_long_jobs(seed: int) -> list[str]:

@@ -267,7 +267,7 @@ class JobWork(Workload):
     def _waiting_beside_a_free_slot(self) -> Iterator[int]:
         """Yields the due jobs, if all nodes are healthy and linked and a host has a free slot."""
         nodes, now_ns, is_open = self._ready_nodes(), self._scheduler.now_ns, self._mesh.network.is_open
-        if self._history.all_held_up_ns(now_ns - SECOND_NS, now_ns):
+        if self._history.all_stalled_ns(now_ns - SECOND_NS, now_ns):
             return
         for node in nodes:
             replica = node.engine.replica
@@ -363,7 +363,7 @@ class JobWork(Workload):
         is_protected = job.is_local and job.node not in self._mesh.nodes and len(node.engine.replica.lease.voters) > 2
         return is_protected or (not job.is_final and node.engine.replica.peek(job.call_key) is None)
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
         found = list(self._violations)
         for order in self._orders:
@@ -378,8 +378,10 @@ class JobWork(Workload):
             found += job_checks.no_start_after_the_end(order)
             found += job_checks.one_execution_at_a_time(order)
             found += job_checks.healthy_owners_keep_their_jobs(order)
-            if was_peaceful:
-                found += (job_checks.poison_is_isolated if self._plan.poison else job_checks.no_repeat_in_peace)(order)
+            if was_fault_free:
+                found += (job_checks.poison_is_isolated if self._plan.poison else job_checks.no_repeat_without_faults)(
+                    order
+                )
         return [f"jobs: {text}" for text in found[:10]]
 
     def counted(self) -> Mapping[str, int]:

@@ -9,7 +9,7 @@ from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 from simulations.flows.actors import TOPIC
 from simulations.flows.endpoint import Nodes
-from simulations.flows.history import FlowHistory, Heard, Subscription
+from simulations.flows.history import FlowHistory, Received, Subscription
 from simulations.runs.plan import FlowPlan
 from simulations.world.edge import Aborted, EdgeContext
 from simulations.world.node import SimulatedNode
@@ -31,7 +31,7 @@ class ChannelClient(EdgeContext):
         rng: random.Random,
         scheduler: Scheduler,
         trace: Trace,
-        book: FlowHistory,
+        flow_history: FlowHistory,
     ) -> None:
         super().__init__()
         self._number = number
@@ -40,8 +40,8 @@ class ChannelClient(EdgeContext):
         self._rng = rng
         self._scheduler = scheduler
         self._trace = trace
-        self._book = book
-        self._is_calm = False
+        self._flow_history = flow_history
+        self._are_faults_stopped = False
         self._node: SimulatedNode | None = None
         self._session: Subscription | None = None
         self._task: asyncio.Task[None] | None = None
@@ -50,16 +50,16 @@ class ChannelClient(EdgeContext):
         """Subscribes at a running node, or tries again later if there is none."""
         ready = [node for node in self._mesh.nodes.values() if node.is_ready]
         if not ready:
-            self._come_back()
+            self._reconnect()
             return
         self._node = node = self._rng.choice(ready)
-        self._session = Subscription(ear=self._number, node=node.name)
-        self._book.sessions.append(self._session)
+        self._session = Subscription(subscriber=self._number, node=node.name)
+        self._flow_history.sessions.append(self._session)
         node.loop.call_soon(self._listen, node)
 
-    def calm(self) -> None:
+    def stop_faults(self) -> None:
         """Stops moving between nodes."""
-        self._is_calm = True
+        self._are_faults_stopped = True
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the subscription if it is at this node, whose process has ended."""
@@ -84,9 +84,9 @@ class ChannelClient(EdgeContext):
         if self._session is None:
             return
         number = payloads.decode(message.value.type_url, message.value.value)
-        self._session.heard.append(Heard(number, message.publisher.name, message.lagged))
+        self._session.received.append(Received(number, message.publisher.name, message.lagged))
         self._trace.note("heard", self._session.node, self._number, number)
-        if not self._is_calm and self._rng.random() < self._plan.away:
+        if not self._are_faults_stopped and self._rng.random() < self._plan.away:
             task = self._task
             self._close()
             if task is not None:
@@ -107,7 +107,7 @@ class ChannelClient(EdgeContext):
         if self._session is not None:
             self._session.closed_ns = self._scheduler.now_ns
             self._node = self._session = self._task = None
-            self._come_back()
+            self._reconnect()
 
-    def _come_back(self) -> None:
+    def _reconnect(self) -> None:
         self._scheduler.after(self._rng.randint(1, AWAY_NS_MAX), self.start)

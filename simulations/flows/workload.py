@@ -9,8 +9,8 @@ from crdtmesh.sdk.actors.system import System
 from simulations.clients.history import History, Outcome
 from simulations.flows.actors import CLERK, SET, FlowHandlers
 from simulations.flows.checks import check_flows
-from simulations.flows.clients import ErrandClient, ListenerCheck
-from simulations.flows.endpoint import ErrandEndpoint, Nodes
+from simulations.flows.clients import FlowClient, ListenerCheck
+from simulations.flows.endpoint import FlowEndpoint, Nodes
 from simulations.flows.history import FlowHistory
 from simulations.flows.listeners import ChannelClient
 from simulations.runs.plan import FlowPlan
@@ -27,7 +27,7 @@ class FlowWork(Workload):
     """The workflow and topic workload of a run.
 
     Attributes:
-        book: the recorded history.
+        flow_history: the recorded history.
     """
 
     def __init__(
@@ -40,70 +40,87 @@ class FlowWork(Workload):
         trace: Trace,
         history: History,
     ) -> None:
-        self.book = book = FlowHistory()
+        self.flow_history = flow_history = FlowHistory()
         self._mesh = mesh
         self._scheduler = scheduler
         self._history = history
-        self._endpoint = endpoint = ErrandEndpoint(mesh, scheduler=scheduler, trace=trace)
+        self._endpoint = endpoint = FlowEndpoint(mesh, scheduler=scheduler, trace=trace)
         self._clients = [
-            ErrandClient(
-                plan, mesh, rng=streams.stream("errands", number), scheduler=scheduler, endpoint=endpoint, book=book
+            FlowClient(
+                plan,
+                mesh,
+                rng=streams.stream("errands", number),
+                scheduler=scheduler,
+                endpoint=endpoint,
+                flow_history=flow_history,
             )
             for number in range(plan.clients)
         ]
-        self._ears = [
+        self._subscribers = [
             ChannelClient(
-                number, plan, mesh, rng=streams.stream("ear", number), scheduler=scheduler, trace=trace, book=book
+                number,
+                plan,
+                mesh,
+                rng=streams.stream("ear", number),
+                scheduler=scheduler,
+                trace=trace,
+                flow_history=flow_history,
             )
-            for number in range(plan.ears)
+            for number in range(plan.subscribers)
         ]
-        self._roll = ListenerCheck(mesh, scheduler=scheduler, endpoint=endpoint, book=book, history=history)
+        self._listener_check = ListenerCheck(
+            mesh, scheduler=scheduler, endpoint=endpoint, flow_history=flow_history, history=history
+        )
 
     def declare(self, system: System, node: str, *, rng: random.Random, clock: MachineClock) -> None:
         """Declares the actors on a host."""
         del rng, clock
-        FlowHandlers(node, book=self.book, scheduler=self._scheduler).declare(system)
+        FlowHandlers(node, flow_history=self.flow_history, scheduler=self._scheduler).declare(system)
 
     def start(self) -> None:
         """Starts the clients."""
         for client in self._clients:
             client.start()
-        for ear in self._ears:
-            ear.start()
+        for subscriber in self._subscribers:
+            subscriber.start()
 
     def stop(self) -> None:
         """Stops the clients, and starts the final broadcasts that every subscriber must receive."""
         for client in self._clients:
             client.stop()
-        for ear in self._ears:
-            ear.calm()
-        self._roll.begin()
+        for subscriber in self._subscribers:
+            subscriber.stop_faults()
+        self._listener_check.begin()
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the calls and subscriptions at a node whose process has ended."""
         self._endpoint.lost(node)
-        for ear in self._ears:
-            ear.lost(node)
+        for subscriber in self._subscribers:
+            subscriber.lost(node)
 
     def unfinished(self) -> list[str]:
         """Reports unanswered calls, and final broadcasts that a subscriber has not received yet."""
-        if any(errand.outcome is Outcome.OPEN for errand in reversed(self.book.errands)):
-            return ["the answer to an errand is awaited"]
-        return self._roll.missing()
+        if any(flow.outcome is Outcome.OPEN for flow in reversed(self.flow_history.flows)):
+            return ["a flow has no reply yet"]
+        return self._listener_check.missing()
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
-        del was_peaceful
-        finals = {name: _kept(node) for name, node in self._mesh.nodes.items() if node.is_ready}
-        return check_flows(self.book, self._history, finals)
+        del was_fault_free
+        finals = {name: _stored_numbers(node) for name, node in self._mesh.nodes.items() if node.is_ready}
+        return check_flows(self.flow_history, self._history, finals)
 
     def counted(self) -> Mapping[str, int]:
         """Returns event counts for the report."""
-        heard = sum(len(session.heard) for session in self.book.sessions)
-        return {"flow.errands": len(self.book.errands), "flow.steps": len(self.book.steps), "flow.heard": heard}
+        received = sum(len(session.received) for session in self.flow_history.sessions)
+        return {
+            "flow.errands": len(self.flow_history.flows),
+            "flow.steps": len(self.flow_history.steps),
+            "flow.heard": received,
+        }
 
 
-def _kept(node: SimulatedNode) -> Collection[int]:
+def _stored_numbers(node: SimulatedNode) -> Collection[int]:
     view = node.replica.read(CLERK_KEY)
     value = None if view is None else view.value()
     return frozenset(int(str(number)) for number in value) if isinstance(value, tuple | list) else frozenset()

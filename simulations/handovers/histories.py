@@ -93,9 +93,7 @@ class HandoverMesh:
                 break
             self._pass(1_000)
         found = sum(replica.counters()["audit.mismatches"] for replica in self.replicas.values())
-        return self._wrong() + (
-            [f"{found} audits found a loss where there is none"] if found and not self._lost else []
-        )
+        return self._wrong() + ([f"{found} audits falsely reported a loss"] if found and not self._lost else [])
 
     def _steps(self) -> dict[Callable[[], None], int]:
         """Returns the random steps with their weights."""

@@ -99,7 +99,7 @@ def lifeguard(  # noqa: PLR0913 - one parameter for each option of the command
 @click.command()
 @click.option("--packets", type=click.IntRange(min=1), default=fuzzing.BLOCK_PACKETS, show_default=True)
 @click.option("--seed", type=int, default=1, show_default=True)
-@click.option("--first-block", type=click.IntRange(min=0), default=0, help="Go on where an earlier run ended.")
+@click.option("--first-block", type=click.IntRange(min=0), default=0, help="Resume where an earlier run ended.")
 @_JSON
 def fuzz(packets: int, seed: int, first_block: int, *, as_json: bool) -> None:
     """Sends random and mutated packets, and checks for exceptions, memory growth and unbounded tables."""

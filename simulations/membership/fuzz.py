@@ -106,7 +106,7 @@ class _Block:
             if number % 64 == 0:
                 self._check(number)
         if self._keyed.members() != keyed_table or self._keyed.take_outgoing():
-            raise FuzzFailure(f"{self._where}: a machine with a key listened to plain packets")
+            raise FuzzFailure(f"{self._where}: a machine with a key accepted unencrypted packets")
         return BlockResult(self._block, count, self._rejected, len(self._plain.members()), resident_bytes())
 
     def _give(self, packet: bytes, source: Endpoint) -> None:
@@ -127,7 +127,7 @@ class _Block:
         if any(getattr(directive, "data", b"\x00") == b"" for directive in outgoing):
             raise FuzzFailure(f"{self._where}, packet {number}: an empty packet was sent")
         if any(isinstance(directive, CloseStream) and directive.stream <= 0 for directive in outgoing):
-            raise FuzzFailure(f"{self._where}, packet {number}: a stream that never was is closed")
+            raise FuzzFailure(f"{self._where}, packet {number}: an unknown stream was closed")
         if len(plain.members()) > MEMBERS_MAX or plain.local.state is not MemberState.ALIVE:
             raise FuzzFailure(f"{self._where}, packet {number}: {len(plain.members())} members, {plain.local}")
 

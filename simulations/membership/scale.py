@@ -73,7 +73,7 @@ class _Watch:
     crashed_ns: int
     crash: Crash = field(default_factory=Crash)
     informed: set[str] = field(default_factory=set)
-    told: set[str] = field(default_factory=set)
+    notified: set[str] = field(default_factory=set)
     witnesses: int = 0
 
     def observe(self, node: Node, event: Event) -> None:
@@ -92,10 +92,10 @@ class _Watch:
             if len(self.informed) == self.witnesses and crash.all_suspect_s is None:
                 crash.all_suspect_s = after_s
             if event.change is MemberChange.DIED:
-                self.told.add(node.name)
+                self.notified.add(node.name)
                 if crash.first_death_s is None:
                     crash.first_death_s = after_s
-                if len(self.told) == self.witnesses:
+                if len(self.notified) == self.witnesses:
                     crash.all_dead_s = after_s
 
 

@@ -28,11 +28,11 @@ class Conditions:
     trace: Trace
     history: History
 
-    def sample(self, look: Callable[[], None]) -> None:
+    def sample(self, callback: Callable[[], None]) -> None:
         """Calls a function every `SAMPLE_NS` until the run ends."""
 
         def again() -> None:
-            look()
+            callback()
             self.scheduler.after(SAMPLE_NS, again)
 
         self.scheduler.after(SAMPLE_NS, again)

@@ -27,8 +27,8 @@ from crdtmesh.sdk.actors.system import System
 from simulations.clients.history import History, Outcome
 from simulations.clients.thinking import ThinkingClient
 from simulations.clients.workload import SYSTEM
-from simulations.flows.endpoint import ErrandEndpoint, Nodes
-from simulations.flows.history import Errand, Part
+from simulations.flows.endpoint import FlowEndpoint, Nodes
+from simulations.flows.history import Flow, Part
 from simulations.runs.plan import MessagePlan
 from simulations.world.clocks import MachineClock
 from simulations.world.faults import DRIFT_PPM_MAX
@@ -50,7 +50,7 @@ REJECTED_EVERY: Final = {BILLS: 50, POST: 5}
 # Rejections of one message on all nodes together. Their backoffs add up to 31 s, which ends within the settle time.
 REJECTIONS_MAX: Final = 5
 
-LOOK_NS: Final = 200 * MILLISECOND_NS
+POLL_NS: Final = 200 * MILLISECOND_NS
 
 # The minimum true time that a message waits for an earlier message, allowing for a fast clock.
 WAITED_NS: Final = MISSING_NS_MAX * 1_000_000 // (1_000_000 + DRIFT_PPM_MAX)
@@ -104,10 +104,10 @@ class MessageWork(Workload):
         self._there: dict[str, set[bytes]] = {}
         self._gone: dict[tuple[str, int], set[bytes]] = {}
         self._returned: list[str] = []
-        self._endpoint = ErrandEndpoint(mesh, scheduler=scheduler, trace=trace)
-        self._errands: list[Errand] = []
+        self._endpoint = FlowEndpoint(mesh, scheduler=scheduler, trace=trace)
+        self._flows: list[Flow] = []
         self._clients = [
-            _Publisher(plan, mesh, streams.stream("messages", number), scheduler, self._endpoint, self._errands)
+            _Publisher(plan, mesh, streams.stream("messages", number), scheduler, self._endpoint, self._flows)
             for number in range(plan.clients)
         ]
 
@@ -141,9 +141,9 @@ class MessageWork(Workload):
 
     def publish(self, node: str) -> None:
         """Publishes a message at a node, for a directed run."""
-        errand = Errand(number=len(self._errands), node=node, actor=DESK, invoked_ns=self._scheduler.now_ns)
-        self._errands.append(errand)
-        self._endpoint.submit(errand, lambda _: None)
+        flow = Flow(number=len(self._flows), node=node, actor=DESK, invoked_ns=self._scheduler.now_ns)
+        self._flows.append(flow)
+        self._endpoint.submit(flow, lambda _: None)
 
     def take(self, actor: str, number: int, node: str) -> None:
         """Delivers a message to a subscriber, which rejects some messages at first.
@@ -167,18 +167,20 @@ class MessageWork(Workload):
         """Starts the clients."""
         for client in self._clients:
             client.start()
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Checks that a message that a node has removed is never stored there again."""
         for name, node in self._mesh.nodes.items():
             if node.is_ready:
                 there = {head_of(element)[1] for view in _blocks(node) for element in view.store.keys}
                 gone = self._gone.setdefault((name, self._runs[name]), set())
-                self._returned += [f"a message came back to {name}, which knew that it was taken" for _ in there & gone]
+                self._returned += [
+                    f"a message was redelivered to {name} after its acknowledgement" for _ in there & gone
+                ]
                 gone |= self._there.get(name, set()) - there
                 self._there[name] = there
-        self._scheduler.after(LOOK_NS, self._look)
+        self._scheduler.after(POLL_NS, self._poll)
 
     def stop(self) -> None:
         """Stops the clients."""
@@ -193,26 +195,28 @@ class MessageWork(Workload):
 
     def unfinished(self) -> list[str]:
         """Returns the messages that are still in flight."""
-        if any(errand.outcome is Outcome.OPEN for errand in self._errands):
-            return ["the answer to a message is awaited"]
+        if any(flow.outcome is Outcome.OPEN for flow in self._flows):
+            return ["a publish call has no reply yet"]
         # A node that is still down may have the only copy of a listener's state, or be needed for a majority.
         return self._lost()[:3] if len(self._mesh.nodes) == len(self._mesh.names) else []
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
         failures = [
             f"kept messages: {text}" for text in (*self._lost()[:5], *self._disordered()[:5], *self._returned[:5])
         ]
-        if was_peaceful:
+        if was_fault_free:
             counts = Counter((each.actor, each.number) for each in self.taken)
             failures += [
-                f"peace: {actor} took message {n} {count} times" for (actor, n), count in counts.items() if count > 1
+                f"fault_free: {actor} received message {n} {count} times"
+                for (actor, n), count in counts.items()
+                if count > 1
             ]
         return failures
 
     def counted(self) -> Mapping[str, int]:
         """Returns event counts for the report."""
-        return {"message.published": len(self._errands), "message.taken": len(self.taken)}
+        return {"message.published": len(self._flows), "message.taken": len(self.taken)}
 
     def _published(self) -> set[int]:
         """Returns the messages whose publishing turn took effect."""
@@ -223,7 +227,7 @@ class MessageWork(Workload):
         published, now_ns = self._published(), self._scheduler.now_ns
         took = {(each.actor, each.number): each for each in self.taken}
         lost = [
-            f"{actor} never took message {n}"
+            f"{actor} never received message {n}"
             for n in sorted(published)
             for actor in (BILLS, POST)
             if (actor, n) not in took
@@ -257,7 +261,7 @@ class MessageWork(Workload):
                 before = None
             has_waited = first[each.number][1].at_ns - each.at_ns >= WAITED_NS
             if before is not None and first[before.number][0] > first[each.number][0] and not has_waited:
-                found.append(f"{BILLS} took message {each.number} of {each.node} before {before.number}")
+                found.append(f"{BILLS} received message {each.number} of {each.node} before {before.number}")
             last[each.node] = each
         return found
 
@@ -282,14 +286,14 @@ class _Publisher(ThinkingClient):
         mesh: Nodes,
         rng: random.Random,
         scheduler: Scheduler,
-        endpoint: ErrandEndpoint,
-        errands: list[Errand],
+        endpoint: FlowEndpoint,
+        flows: list[Flow],
     ) -> None:
         super().__init__(plan, mesh, rng=rng, scheduler=scheduler)
         self._endpoint = endpoint
-        self._errands = errands
+        self._flows = flows
 
     def _call(self) -> None:
-        errand = Errand(number=len(self._errands), node=self._node, actor=DESK, invoked_ns=self._scheduler.now_ns)
-        self._errands.append(errand)
-        self._endpoint.submit(errand, self._think)
+        flow = Flow(number=len(self._flows), node=self._node, actor=DESK, invoked_ns=self._scheduler.now_ns)
+        self._flows.append(flow)
+        self._endpoint.submit(flow, self._think)

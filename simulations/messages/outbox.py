@@ -138,7 +138,7 @@ class OutboxWork(Workload):
         """Returns the acknowledged work that has not run yet."""
         return list(self._missing())[:3] if self._conditions.is_whole else []
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the broken guarantees."""
         found = [*self._missing(), *self._surplus(), *self._disordered()]
         return [f"outbox: {text}" for text in found[:5]]
@@ -172,7 +172,7 @@ class OutboxWork(Workload):
                 if count > 1 and self._is_checked(self._sales[number]):
                     yield f"sale {number} was applied {count} times in {actor}"
                 if self._sales[number].is_refused:
-                    yield f"sale {number} was refused as not applied, and is in {actor}"
+                    yield f"sale {number} was refused as not applied, but is in {actor}"
 
     def _disordered(self) -> Iterator[str]:
         numbers, sales = dict(self._lists()).get(BOOKS, []), self._acknowledged()
@@ -181,7 +181,7 @@ class OutboxWork(Workload):
             for late in ordered[:index]:
                 is_before = (sales[early].acknowledged_ns or 0) <= sales[late].invoked_ns
                 if is_before and sales[early].node == sales[late].node and not self._may_overtake(late, early):
-                    yield f"{BOOKS} took message {late} of {sales[late].node} before {early}"
+                    yield f"{BOOKS} received message {late} of {sales[late].node} before {early}"
 
     def _may_overtake(self, late: int, early: int) -> bool:
         """A message may go first if it has waited 15 s for an earlier message that its node did not have."""

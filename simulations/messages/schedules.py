@@ -76,9 +76,9 @@ class ScheduleWork(Workload):
         """Reports a schedule that has not run since the faults ended."""
         if not self._is_checked or self._healed_ms is None or self._until_ns > MINUTES_MAX * 60 * SECOND_NS:
             return []
-        return [] if self._runs[-1][0] > self._healed_ms + EARLY_MS_MAX else ["the schedule has fallen silent"]
+        return [] if self._runs[-1][0] > self._healed_ms + EARLY_MS_MAX else ["the schedule has stopped firing"]
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the broken guarantees."""
         found = [f"the occurrence of {due} ran at {at}" for at, due in self._runs if due > at + EARLY_MS_MAX]
         return [f"schedules: {text}" for text in (*found[:3], *self.unfinished())] if self._is_checked else []

@@ -53,4 +53,4 @@ def publisher_restarts_before_its_push(seed: int) -> list[str]:
             work.publish(publisher)
             run.advance(2)
         run.advance(15)
-        return [*cluster.breakages, *work.verdict(was_peaceful=False)]
+        return [*cluster.breakages, *work.verdict(was_fault_free=False)]

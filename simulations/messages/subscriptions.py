@@ -180,13 +180,13 @@ class SubscriptionWork(Workload):
         """Returns the acknowledged messages that have not been delivered yet."""
         return list(self._lost())[:3] if self._conditions.is_whole else []
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the broken guarantees."""
-        found = [*self._lost(), *(self._unshared() if was_peaceful else ())]
+        found = [*self._lost(), *(self._unshared() if was_fault_free else ())]
         for number, message in enumerate(self._published):
             if message.is_refused and message.got:
-                found.append(f"message {number} was refused as not applied, and reached {sorted(message.got)}")
-            if was_peaceful and any(len(times) > 1 for times in message.got.values()):
+                found.append(f"message {number} was refused as not applied, but reached {sorted(message.got)}")
+            if was_fault_free and any(len(times) > 1 for times in message.got.values()):
                 found.append(f"message {number} was acknowledged twice in a run without faults")
         return [f"subscriptions: {text}" for text in found[:5]]
 

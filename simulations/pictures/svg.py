@@ -224,8 +224,8 @@ class _Canvas:
         y, x = self._bottom + 34, 12.0
         entries = [(f"call {name}", COLOURS[name]) for name in ("ok", "failed", "unknown", "open")]
         entries += [(f"message of {name}", COLOURS[name]) for name in ("gossip", "link")]
-        entries += [("lost message", COLOURS["lost"]), ("call of a broken promise", COLOURS["broken"])]
-        entries += [("node down", BANDS["down"]), ("partitioned", BANDS["cut"]), ("held up, disk full", BANDS["slow"])]
+        entries += [("lost message", COLOURS["lost"]), ("call that violated a guarantee", COLOURS["broken"])]
+        entries += [("node down", BANDS["down"]), ("partitioned", BANDS["cut"]), ("stalled, disk full", BANDS["slow"])]
         for text, colour in entries:
             yield f'<rect x="{x}" y="{y - 9}" width="12" height="10" fill="{colour}"/>'
             yield _text(x + 16, y, text)

@@ -205,9 +205,9 @@ def read(path: Path) -> tuple[Header, list[dict[str, Any]]]:
         try:
             first, *lines = [json.loads(text) for text in file]
         except ValueError as error:
-            raise TraceFileError(f"{path} is no trace of a run: {error}") from None
+            raise TraceFileError(f"{path} is not a trace of a run: {error}") from None
     if not isinstance(first, dict) or first.get("version") != VERSION:
-        raise TraceFileError(f"{path} is no trace of version {VERSION}; write it again with `run --save-traces`")
+        raise TraceFileError(f"{path} is not a trace of version {VERSION}; write it again with `run --save-traces`")
     first["failures"], first["calls"] = tuple(first["failures"]), tuple(first["calls"])
     return Header(**first), lines
 

@@ -103,33 +103,33 @@ def let_instances_be_deaf(patch: Patch) -> None:
     patch.setattr(Channels, "activated", activated)
 
 
-def errands_all_the_time(plan: RunPlan) -> RunPlan:
+def flows_all_the_time(plan: RunPlan) -> RunPlan:
     """Biases a run to workflow clients that hardly pause, with little other load."""
-    flows = FlowPlan(clients=4, think_ns_mean=50 * MILLISECOND_NS, rings=0.01, ears=3, instances=2)
+    flows = FlowPlan(clients=4, think_ns_mean=50 * MILLISECOND_NS, rings=0.01, subscribers=3, instances=2)
     workload = replace(plan.workload, clients=1, padding=0, levels=0.0, overload_clients=0)
     return replace(plan, flows=flows, workload=workload, state=None, hostile=None, hostless=min(1, plan.hostless))
 
 
-def errands_and_crashes(plan: RunPlan) -> RunPlan:
+def flows_and_crashes(plan: RunPlan) -> RunPlan:
     """Biases a run to busy workflow clients, slow disks and frequent crashes."""
-    plan = errands_all_the_time(plan)
+    plan = flows_all_the_time(plan)
     faults = replace(plan.faults, crashes=20, down_ns_max=SECOND_NS, disk_losses=0.0)
     disk = replace(plan.disk, slow=0.2, slow_ns_max=2 * SECOND_NS)
     return replace(plan, faults=faults, disk=disk)
 
 
-def errands_to_full_mailboxes(plan: RunPlan) -> RunPlan:
+def flows_to_full_mailboxes(plan: RunPlan) -> RunPlan:
     """Biases a run to busy workflow clients, with actors that accept one call at a time."""
-    return replace(errands_all_the_time(plan), mailbox_max=1, window_max=1)
+    return replace(flows_all_the_time(plan), mailbox_max=1, window_max=1)
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(begin_flows_before_the_commit, errands_and_crashes),
-    Planted(broadcast_before_the_effects, errands_all_the_time),
-    Planted(deny_what_ran_before_a_failed_route, errands_to_full_mailboxes),
-    Planted(forget_all_listeners_when_one_goes, errands_all_the_time, first=2),
-    Planted(forget_how_far_a_route_has_come, errands_all_the_time, first=2),
-    Planted(let_instances_be_deaf, errands_all_the_time),
-    Planted(publish_to_clients_of_this_node_only, errands_all_the_time),
+    Planted(begin_flows_before_the_commit, flows_and_crashes),
+    Planted(broadcast_before_the_effects, flows_all_the_time),
+    Planted(deny_what_ran_before_a_failed_route, flows_to_full_mailboxes),
+    Planted(forget_all_listeners_when_one_goes, flows_all_the_time, first=2),
+    Planted(forget_how_far_a_route_has_come, flows_all_the_time, first=2),
+    Planted(let_instances_be_deaf, flows_all_the_time),
+    Planted(publish_to_clients_of_this_node_only, flows_all_the_time),
 )
 """The bugs of this module."""

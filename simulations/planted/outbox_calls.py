@@ -114,8 +114,8 @@ def run_ticks_before_they_are_agreed_on(patch: Patch) -> None:
             schedule = schedule_in(key, call.call)
             assert schedule is not None
             metadata = {TICK_METADATA: schedule.metadata[TICK_METADATA]}
-            made = stored_call(schedule.actor, schedule.action, schedule.type_url, schedule.payload, metadata, None)
-            self._schedules.add(call.at_ms, made, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
+            stored = stored_call(schedule.actor, schedule.action, schedule.type_url, schedule.payload, metadata, None)
+            self._schedules.add(call.at_ms, stored, wall_ms=self._kernel.wall_ms, now_ms=self._kernel.agreed_ms)
         original(self, key, *written, done=done)
 
     original = CronSchedules.write
@@ -158,19 +158,21 @@ def keep_the_call_of_a_tick_by_a_commit_of_its_own(patch: Patch) -> None:
 def owners_of_schedules_end(plan: RunPlan) -> RunPlan:
     """Biases a run to crashes between two commits, far enough apart that nodes can claim cron occurrences."""
     faults = FaultPlan(kills=8, disk_losses=0.0, down_ns_max=SECOND_NS)
-    return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, asking=0.1, clients=1)
+    return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, outbox_share=0.1, clients=1)
 
 
 def schedules_are_split(plan: RunPlan) -> RunPlan:
     """Biases a run to partitions that last until each side declares the other dead."""
     faults = FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS)
-    return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, asking=0.1, clients=1)
+    return busy(replace(plan, faults=faults, hostile=None, stays_down=False), later=0.0, outbox_share=0.1, clients=1)
 
 
 def turns_leave_calls(plan: RunPlan) -> RunPlan:
     """Biases a run to turns that all request a delayed call, and crashes between two commits."""
     faults = FaultPlan(kills=40, disk_losses=0.0, down_ns_max=SECOND_NS)
-    return busy(replace(plan, faults=faults, stays_down=False), later=0.0, asking=1.0, turns_waiting=0.0, ledgers=1)
+    return busy(
+        replace(plan, faults=faults, stays_down=False), later=0.0, outbox_share=1.0, turns_waiting=0.0, ledgers=1
+    )
 
 
 PLANTED: Sequence[Planted] = (

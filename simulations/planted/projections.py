@@ -16,8 +16,8 @@ from simulations.world.scheduler import SECOND_NS
 def take_events_as_they_come(patch: Patch) -> None:
     """Violates: a projection stores its offset for each source. Earlier events are skipped, and later events wait."""
 
-    def has_taken(self: StateAccess, activation: Any, turn: Any, told: Any, *, now_ns: int, wall_ms: int) -> bool:
-        del self, activation, turn, told, now_ns, wall_ms
+    def has_taken(self: StateAccess, activation: Any, turn: Any, event: Any, *, now_ns: int, wall_ms: int) -> bool:
+        del self, activation, turn, event, now_ns, wall_ms
         return False
 
     patch.setattr(StateAccess, "_screen_delivery", has_taken)

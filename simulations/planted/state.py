@@ -250,7 +250,7 @@ def load_entries_without_their_context(patch: Patch) -> None:
 _KINDS = ("write", "read", "follow", "batch", "scan", "once", "expire", "look", "survey", "by_actor", "drop")
 
 
-def _asking(plan: RunPlan, **changes: Any) -> RunPlan:
+def _with_state_clients(plan: RunPlan, **changes: Any) -> RunPlan:
     """Returns a plan with mostly clients of the `State` service, on a fast network and fast disks."""
     off = dict.fromkeys(_KINDS, 0.0)
     state = StatePlan(
@@ -263,7 +263,7 @@ def _asking(plan: RunPlan, **changes: Any) -> RunPlan:
 
 def levels_behind_cuts(plan: RunPlan) -> RunPlan:
     """Biases a run to majority writes and reads in partitions that last until each side declares the other dead."""
-    plan = _asking(plan, write=1.0, read=1.0, stickiness=0.0)
+    plan = _with_state_clients(plan, write=1.0, read=1.0, stickiness=0.0)
     faults = FaultPlan(partitions=2, partition_ns_max=60 * SECOND_NS)
     # Without the expected cluster size, which would be a lower bound for quorums.
     return replace(plan, faults=faults, replication=replace(plan.replication, expected_nodes=0))
@@ -272,37 +272,39 @@ def levels_behind_cuts(plan: RunPlan) -> RunPlan:
 def levels_on_lossy_links(plan: RunPlan) -> RunPlan:
     """Biases a run to majority writes and reads, while replication messages to some nodes are lost."""
     loss = PathShape(delay_ns_max=50 * MILLISECOND_NS, loss=0.2)
-    plan = _asking(plan, write=1.0, read=2.0, stickiness=0.0)
+    plan = _with_state_clients(plan, write=1.0, read=2.0, stickiness=0.0)
     return replace(plan, payload_loss=loss, faults=FaultPlan())
 
 
 def lists_on_lossy_links(plan: RunPlan) -> RunPlan:
     """Biases a run to majority writes and lists, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
-    return replace(plan, state=_asking(plan, write=1.0, survey=2.0, stickiness=0.0).state)
+    return replace(plan, state=_with_state_clients(plan, write=1.0, survey=2.0, stickiness=0.0).state)
 
 
 def actions_on_lossy_links(plan: RunPlan) -> RunPlan:
     """Biases a run to majority writes and read actions of actors, while replication messages to some nodes are lost."""
     plan = levels_on_lossy_links(plan)
-    return replace(plan, hostless=0, state=_asking(plan, write=1.0, read=2.0, by_actor=1.0, stickiness=0.0).state)
+    return replace(
+        plan, hostless=0, state=_with_state_clients(plan, write=1.0, read=2.0, by_actor=1.0, stickiness=0.0).state
+    )
 
 
 def tokens_elsewhere(plan: RunPlan) -> RunPlan:
     """Biases a run to session tokens that reach a node before their events do."""
     loss = PathShape(delay_ns_max=500 * MILLISECOND_NS, loss=0.3)
-    return replace(_asking(plan, write=1.0, follow=2.0), payload_loss=loss)
+    return replace(_with_state_clients(plan, write=1.0, follow=2.0), payload_loss=loss)
 
 
 def batches_in_chunks(plan: RunPlan) -> RunPlan:
     """Biases a run to batches that are lost on the way and repaired in chunks of one entry."""
-    plan = _asking(plan, batch=1.0, scan=3.0, stickiness=0.0)
+    plan = _with_state_clients(plan, batch=1.0, scan=3.0, stickiness=0.0)
     return replace(plan, payload_loss=many_chunks(plan).payload_loss, replication=many_chunks(plan).replication)
 
 
 def many_attempts(plan: RunPlan) -> RunPlan:
     """Biases a run to operation ids, with frequent unknown outcomes."""
-    plan = _asking(plan, once=1.0)
+    plan = _with_state_clients(plan, once=1.0)
     faults = FaultPlan(crashes=6, disk_losses=0.0, down_ns_max=SECOND_NS, partitions=4, partition_ns_max=5 * SECOND_NS)
     return replace(plan, faults=faults)
 
@@ -311,7 +313,7 @@ def many_deletions(plan: RunPlan) -> RunPlan:
     """Biases a run to sets that are deleted and recreated on all nodes, while replication messages are lost."""
     return replace(
         levels_on_lossy_links(plan),
-        state=_asking(plan, drop=1.0, stickiness=0.0, think_ns_mean=300 * MILLISECOND_NS).state,
+        state=_with_state_clients(plan, drop=1.0, stickiness=0.0, think_ns_mean=300 * MILLISECOND_NS).state,
     )
 
 
@@ -319,13 +321,13 @@ def many_looks(plan: RunPlan) -> RunPlan:
     """Biases a run to sets that expire and are read constantly, at nodes that restart."""
     faults = FaultPlan(crashes=4, disk_losses=0.0, all_at_once=0.0, down_ns_max=SECOND_NS)
     replication = replace(plan.replication, checkpoint_log_rows=5)
-    return replace(_asking(plan, expire=1.0, look=3.0), faults=faults, replication=replication)
+    return replace(_with_state_clients(plan, expire=1.0, look=3.0), faults=faults, replication=replication)
 
 
 def many_readers(plan: RunPlan) -> RunPlan:
     """Biases a run to watch readers that are slow and often disconnect, on a mesh without faults."""
     changes = {"readers": 3, "away": 0.2, "away_ns_max": SECOND_NS, "slow_ns_max": 500 * MILLISECOND_NS}
-    plan = _asking(plan, write=1.0, batch=1.0, interval_ms=0, **changes)
+    plan = _with_state_clients(plan, write=1.0, batch=1.0, interval_ms=0, **changes)
     return replace(plan, faults=FaultPlan(), settle_ns=30 * SECOND_NS)
 
 

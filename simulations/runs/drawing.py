@@ -268,7 +268,7 @@ def _state(rng: random.Random) -> StatePlan | None:
 
 
 def _flows(rng: random.Random) -> FlowPlan | None:
-    """Draws workflows and topics for two runs in five. Errands are infrequent, because each makes several calls."""
+    """Draws workflows and topics for two runs in five. Flows are infrequent, because each makes several calls."""
     is_on = rng.random() < FLOW_RUNS
     plan = FlowPlan(
         think_ns_mean=rng.choice((2, 5)) * SECOND_NS,
@@ -276,7 +276,7 @@ def _flows(rng: random.Random) -> FlowPlan | None:
         effects_max=rng.choice((0, 2, 4)),
         failing=_maybe(rng, 0.5, rng.uniform(0.0, 0.3)),
         rings=_maybe(rng, 0.5, 0.02),
-        ears=rng.choice((1, 2)),
+        subscribers=rng.choice((1, 2)),
         away=_maybe(rng, 0.7, rng.uniform(0.0, 0.3)),
         instances=rng.choice((0, 1, 2)),
     )

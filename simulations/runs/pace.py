@@ -42,9 +42,9 @@ def measure(seed: int, seconds: float) -> tuple[float, int]:
     before_s = time.process_time()
     run.advance(seconds)
     pace = seconds / (time.process_time() - before_s)
-    made = len(run.history.calls) - calls
+    call_count = len(run.history.calls) - calls
     run.close()
-    return pace, made
+    return pace, call_count
 
 
 def shares(seed: int, seconds: float) -> dict[str, float]:

@@ -172,7 +172,7 @@ class ActorPlan:
         turns_waiting: probability that it waits.
         turns_failing: probability that it fails, after it has changed its state.
         timer_ms: period of the timers.
-        asking: probability that a call's turn requests a delayed call.
+        outbox_share: probability that a call's turn requests a delayed call.
         ticking_ns: how long a cron schedule fires, every two seconds.
         follows: whether a projection consumes the actors' events.
     """
@@ -187,7 +187,7 @@ class ActorPlan:
     turns_waiting: float = 0.5
     turns_failing: float = 0.05
     timer_ms: int = 1_000
-    asking: float = 0.0
+    outbox_share: float = 0.0
     ticking_ns: int = 0
     follows: bool = False
 
@@ -267,13 +267,13 @@ class FlowPlan:
     """Parameters of the workflow workload: actors that call other actors, and subscribers to their broadcasts.
 
     Attributes:
-        clients: number of clients. Each runs one errand (a call that starts a workflow) at a time.
-        think_ns_mean: mean pause between two errands of a client.
-        stickiness: probability that a client stays with the node of its last errand.
+        clients: number of clients. Each runs one flow (a call and its effects) at a time.
+        think_ns_mean: mean pause between two flows of a client.
+        stickiness: probability that a client stays with the node of its last flow.
         effects_max: the most side effects that one turn requests.
         failing: probability that a handler fails after requesting its effects.
-        rings: probability that an errand loops until the node ends it.
-        ears: number of clients that subscribe to the topic.
+        rings: probability that a flow loops until the node ends it.
+        subscribers: number of clients that subscribe to the topic.
         away: probability, for each message, that such a client disconnects and moves to another node.
         instances: number of template instances that subscribe, each from its first call.
     """
@@ -284,7 +284,7 @@ class FlowPlan:
     effects_max: int = 2
     failing: float = 0.1
     rings: float = 0.02
-    ears: int = 1
+    subscribers: int = 1
     away: float = 0.1
     instances: int = 1
 
@@ -436,7 +436,7 @@ class RunPlan:
     blackbox: BlackBoxPlan | None = None
 
     @property
-    def is_peaceful(self) -> bool:
+    def is_fault_free(self) -> bool:
         """Whether the run has no faults, in which case the cores must report no problems."""
         wires = (self.datagrams, self.segments) == (PathShape(), PathShape()) and self.payload_loss is None
         return (

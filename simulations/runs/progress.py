@@ -27,7 +27,7 @@ class SeedProgress:
         self._total = total
         self._done = 0
         self._clock_s = clock_s
-        self._begun_s = self._told_s = clock_s()
+        self._begun_s = self._reported_s = clock_s()
         self._task: TaskID | None = None
         self._bar: Progress | None = None
         if sys.stderr.isatty():
@@ -65,8 +65,8 @@ class SeedProgress:
         self._done += 1
         if self._bar is not None and self._task is not None:
             self._bar.update(self._task, completed=self._done, description=self._text(report))
-        elif self._clock_s() - self._told_s >= LINES_EVERY_S and self._done < self._total:
-            self._told_s = self._clock_s()
+        elif self._clock_s() - self._reported_s >= LINES_EVERY_S and self._done < self._total:
+            self._reported_s = self._clock_s()
             left_min = (self._total - self._done) / self.per_minute
             click.echo(f"{self._done}/{self._total} seeds, {self._text(report)}, {left_min:.0f} min left", err=True)
 

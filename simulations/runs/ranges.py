@@ -15,7 +15,7 @@ from simulations.runs.report import Report
 from simulations.runs.rerun import replay_command, trace_path
 from simulations.runs.results import ResultFile
 from simulations.runs.run import RunOptions, RunResult
-from simulations.runs.workers import Orders
+from simulations.runs.workers import WorkerOptions
 
 FAILURES_SHOWN: Final = 5
 
@@ -29,13 +29,13 @@ class RangeOptions:
 
     Attributes:
         jobs: the number of worker processes.
-        orders: the extra work for each seed.
+        worker_options: the extra work for each seed.
         until_failure: start no more seeds after one has failed.
         budget_s: start no more seeds after this many real seconds; None for no limit.
     """
 
     jobs: int
-    orders: Orders = field(default_factory=Orders)
+    worker_options: WorkerOptions = field(default_factory=WorkerOptions)
     until_failure: bool = False
     budget_s: float | None = None
 
@@ -46,7 +46,7 @@ def run_range(
     how: RangeOptions,
     *,
     runner: Runner,
-    kept: ResultFile | None = None,
+    result_file: ResultFile | None = None,
     clock_s: Callable[[], float] = time.monotonic,
 ) -> tuple[Report, bool]:
     """Runs the seeds that have no result yet.
@@ -56,20 +56,20 @@ def run_range(
         options: the options of each run.
         how: the options of the range.
         runner: see `Runner`.
-        kept: the file with earlier results, to which new results are added.
+        result_file: the file with earlier results, to which new results are added.
         clock_s: returns the real time in seconds.
 
     Returns:
         The report on everything done, and whether it was interrupted.
     """
     report = Report(options)
-    done = kept.done if kept is not None else {}
+    done = result_file.done if result_file is not None else {}
     for seed in seeds:
         if seed in done:
             report.add(done[seed])
     left = [seed for seed in seeds if seed not in done]
     if report.seeds:
-        click.echo(f"{report.seeds} of {len(seeds)} seeds were done before", err=True)
+        click.echo(f"{report.seeds} of {len(seeds)} seeds were already done", err=True)
     begun_s = clock_s()
 
     def may_begin() -> bool:
@@ -81,21 +81,21 @@ def run_range(
         try:
             for result in runner(left, may_begin):
                 report.add(result)
-                if kept is not None:
-                    kept.add(result)
-                _tell_failure(result, options, how.orders)
+                if result_file is not None:
+                    result_file.add(result)
+                _report_failure(result, options, how.worker_options)
                 progress.update(report)
         except KeyboardInterrupt:
             is_interrupted = True
     click.echo(progress.summary(how.jobs), err=True)
     if report.seeds < len(seeds):
         why = "interrupted" if is_interrupted else "stopped"
-        again = ", the same command resumes from here" if kept is not None else ""
+        again = ", the same command resumes from here" if result_file is not None else ""
         click.echo(f"{why} after {report.seeds} of {len(seeds)} seeds{again}", err=True)
     return report, is_interrupted
 
 
-def _tell_failure(result: RunResult, options: RunOptions, orders: Orders) -> None:
+def _report_failure(result: RunResult, options: RunOptions, worker_options: WorkerOptions) -> None:
     """Prints a failure at once, with the command that replays it."""
     if not result.failures:
         return
@@ -104,5 +104,5 @@ def _tell_failure(result: RunResult, options: RunOptions, orders: Orders) -> Non
         click.echo(f"  {failure}", err=True)
     if len(result.failures) > FAILURES_SHOWN:
         click.echo(f"  and {len(result.failures) - FAILURES_SHOWN} more", err=True)
-    if orders.traces is not None and (path := trace_path(orders.traces, result.seed)).exists():
+    if worker_options.traces is not None and (path := trace_path(worker_options.traces, result.seed)).exists():
         click.echo(f"  trace: {path}; draw it: python -m simulations show {path}", err=True)

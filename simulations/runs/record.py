@@ -18,7 +18,7 @@ from simulations.runs.report import Report
 from simulations.runs.results import ROOT, Origin, ResultFile, merge, origin
 from simulations.runs.run import RunOptions
 from simulations.runs.seed_range import SeedRange
-from simulations.runs.workers import Orders, cores, run_seeds
+from simulations.runs.workers import WorkerOptions, cores, run_seeds
 
 RECORD: Final = Path("tests", "simulation", "record.json")
 README_LINK: Final = "(docs/reference/evidence.md#record-of-the-simulator)"
@@ -49,7 +49,7 @@ def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, 
     if report.seeds < len(seeds):
         raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command resumes from here")
     if not found.is_clean:
-        raise Incomplete("the code of these runs is not what is committed; commit it and run them again")
+        raise Incomplete("these runs used uncommitted code; commit it and run them again")
     options = {"seconds": found.options.seconds, "nodes": found.options.nodes, "actors": found.options.actors}
     head = {"commit": found.commit, "sources": found.sources, "first_seed": seeds[0], "last_seed": seeds[-1]}
     return head | {"options": options} | report.as_dict()
@@ -126,7 +126,7 @@ def in_readme(text: str, record: Mapping[str, Any]) -> str:
         return re.sub(pattern, lambda _: row, text, count=1, flags=re.MULTILINE)
     before = re.search(rf"^{re.escape(README_BEFORE)}.*$", text, re.MULTILINE)
     if before is None:
-        raise Incomplete(f"the README has no row that begins with {README_BEFORE!r} to put the record behind")
+        raise Incomplete(f"the README has no row that begins with {README_BEFORE!r} to put the record after")
     return f"{text[: before.end()]}\n{row}{text[before.end() :]}"
 
 
@@ -146,7 +146,7 @@ _FILE: Final = click.Path(dir_okay=False, path_type=Path)
 @click.option("--actors", is_flag=True, help="With single-activation actors and durable calls.")
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
 @click.option("--state", type=_FILE, default="simulation-record.jsonl", show_default=True, help="Results so far.")
-@click.option("--budget", type=click.FloatRange(min=0), default=None, help="Begin no more after so many real seconds.")
+@click.option("--budget", type=click.FloatRange(min=0), default=None, help="Start no new seed after this many seconds.")
 @click.option("--merge", "merged", type=_FILE, multiple=True, help="Run nothing; take these files of `run --resume`.")
 @click.option("--traces", type=click.Path(file_okay=False, path_type=Path), default="simulation-traces", hidden=True)
 def record_command(
@@ -166,8 +166,8 @@ def record_command(
     Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 wrong usage, 3 seeds are missing (nothing written).
     """
     try:
-        orders = Orders(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
-        how = RangeOptions(jobs=jobs or cores(), orders=orders, budget_s=budget)
+        worker_options = WorkerOptions(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
+        how = RangeOptions(jobs=jobs or cores(), worker_options=worker_options, budget_s=budget)
         found, report = _merged(seeds, merged) if merged else _run(seeds, RunOptions(actors=actors), state, how)
         record = record_of(seeds, found, report)
         write_record(ROOT, record)
@@ -201,12 +201,14 @@ def _run(seeds: Sequence[int], options: RunOptions, state: Path, how: RangeOptio
     found = origin(options)
     if not found.is_clean:
         raise Incomplete("crdtmesh, gossip or simulations have changes that are not committed; a record names a commit")
-    kept = ResultFile(state, found)
+    result_file = ResultFile(state, found)
     report, _ = run_range(
         seeds,
         options,
         how,
-        runner=lambda left, may_begin: run_seeds(left, options, jobs=how.jobs, orders=how.orders, may_begin=may_begin),
-        kept=kept,
+        runner=lambda left, may_begin: run_seeds(
+            left, options, jobs=how.jobs, worker_options=how.worker_options, may_begin=may_begin
+        ),
+        result_file=result_file,
     )
     return found, report

@@ -58,7 +58,7 @@ class Report:
         return [kind for kind in FAULT_KINDS if not self._faults[kind]]
 
     @property
-    def is_tame(self) -> bool:
+    def has_coverage_gaps(self) -> bool:
         """Whether a coverage marker or a kind of fault never occurred, which weakens a result without failures."""
         return bool(self.never_reached or self.never_happened)
 

@@ -100,7 +100,7 @@ def read_results(path: Path) -> tuple[Origin, list[RunResult]]:
         head["options"] = RunOptions(**head["options"])
         return Origin(**head), [_result(line) for line in lines]
     except (ValueError, TypeError, KeyError) as error:
-        raise ResultsError(f"{path} is no file of results of this version: {error}; name another") from None
+        raise ResultsError(f"{path} is not a result file of this version: {error}; name another") from None
 
 
 def merge(paths: Iterable[Path]) -> tuple[Origin, list[RunResult]]:
@@ -117,7 +117,7 @@ def merge(paths: Iterable[Path]) -> tuple[Origin, list[RunResult]]:
         _refuse_others(path, found, first)
         merged |= {result.seed: result for result in results}
     if first is None:
-        raise ResultsError("no file of results was named")
+        raise ResultsError("no result file was given")
     return first, [merged[seed] for seed in sorted(merged)]
 
 
@@ -127,7 +127,7 @@ def merge(paths: Iterable[Path]) -> tuple[Origin, list[RunResult]]:
 def _refuse_others(path: Path, found: Origin, expected: Origin) -> None:
     if found.sources != expected.sources:
         raise ResultsError(
-            f"{path} holds results of other code (commit {found.commit[:12] or 'unknown'}, "
+            f"{path} holds results of different code (commit {found.commit[:12] or 'unknown'}, "
             f"now {expected.commit[:12] or 'unknown'}); name another file, or go back to that commit"
         )
     if found.options != expected.options:

@@ -20,10 +20,10 @@ from simulations.blackbox.promises import chosen
 from simulations.blackbox.simulated import BlackBoxWork
 from simulations.checks.history import (
     check_all,
-    check_conduct,
+    check_behaviour,
     unexpected_alarms,
-    unexpected_in_peace,
     unexpected_members,
+    unexpected_without_faults,
 )
 from simulations.checks.logs import complaints
 from simulations.checks.membership import check_members
@@ -46,7 +46,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler, Se
 from simulations.world.trace import Observer, Trace
 from simulations.world.workloads import Workload
 
-HURRY_NS: Final = 2 * MILLISECOND_NS
+OVERLOAD_THINK_NS: Final = 2 * MILLISECOND_NS
 LARGE: Final = 16
 POLL_NS: Final = 250 * MILLISECOND_NS
 # Number of polls between two checks of the nodes' warnings by the simulated operator.
@@ -77,9 +77,9 @@ class RunOptions:
 
     def __post_init__(self) -> None:
         if not 0 < self.seconds <= 86_400:
-            raise ValueError(f"seconds={self.seconds}: above 0 and at most a day expected")
+            raise ValueError(f"seconds={self.seconds}: expected more than 0 and at most a day")
         if self.nodes is not None and not 2 <= self.nodes <= 64:
-            raise ValueError(f"nodes={self.nodes}: 2 to 64 expected")
+            raise ValueError(f"nodes={self.nodes}: expected 2 to 64")
         chosen(self.promises)
 
 
@@ -140,9 +140,11 @@ class Run:
         self.stopper = self._stopper(plan)
         self.readers = self._readers(plan)
         self.cluster.readers = self.readers
-        hurried = replace(plan.workload, think_ns_mean=HURRY_NS, stickiness=0.5)
+        overload_plan = replace(plan.workload, think_ns_mean=OVERLOAD_THINK_NS, stickiness=0.5)
         first = plan.workload.clients
-        self.crowd = [self._client(first + number, hurried) for number in range(plan.workload.overload_clients)]
+        self.overload_clients = [
+            self._client(first + number, overload_plan) for number in range(plan.workload.overload_clients)
+        ]
 
     def _workloads(self, plan: RunPlan) -> list[Workload]:
         shared: dict[str, Any] = {
@@ -240,13 +242,13 @@ class Run:
         for work in self.workloads:
             work.start()
 
-    def suffer(self) -> None:
+    def run_faulty_phase(self) -> None:
         """Runs the faulty phase."""
         plan = self.plan
-        if self.crowd:
+        if self.overload_clients:
             self.counts["overload"] += 1
             begin_ns = max(0, plan.faulty_ns // 2 - plan.workload.overload_ns)
-            for client in self.crowd:
+            for client in self.overload_clients:
                 self.scheduler.at(begin_ns, client.start)
                 self.scheduler.at(begin_ns + plan.workload.overload_ns, client.stop)
         # These are properties of the plan and not events, so they are counted here.
@@ -263,11 +265,11 @@ class Run:
         if self.plan.stays_down:
             cluster.crash(cluster.names[-1], wipe=False)
         cluster.faults.heal(cluster.names[:-1] if self.plan.stays_down else cluster.names)
-        self.cluster.calm()
-        for client in (*self.clients, *self.crowd):
+        self.cluster.stop_faults()
+        for client in (*self.clients, *self.overload_clients):
             client.stop()
         for reader in self.readers:
-            reader.calm()
+            reader.stop_faults()
         if self.stopper is not None:
             self.stopper.stop()
         for work in self.workloads:
@@ -279,35 +281,35 @@ class Run:
         If a node stays down, this waits twice: until its peers consider it gone, and until it has rejoined.
         """
         if self.plan.stays_down:
-            if self._await_well() is None:
+            if self._await_healthy() is None:
                 return None
             self.cluster.restart(self.cluster.names[-1])
-        return self._await_well()
+        return self._await_healthy()
 
-    def _await_well(self) -> int | None:
+    def _await_healthy(self) -> int | None:
         healed_ns = self.scheduler.now_ns
-        well_ns: int | None = None
+        healthy_ns: int | None = None
         while self.scheduler.now_ns < healed_ns + self.plan.settle_ns:
             self.scheduler.run_until(self.scheduler.now_ns + POLL_NS)
             now_ns = self.scheduler.now_ns
             if (now_ns - healed_ns) // POLL_NS % OPERATOR_POLLS == 0:
                 self._give_up_lost_disks()
                 self._remove_awaited_voters()
-            is_over = well_ns is not None and now_ns - well_ns >= STEADY_NS and not self._unfinished()
+            is_over = healthy_ns is not None and now_ns - healthy_ns >= STEADY_NS and not self._unfinished()
             # Reading all states is the most expensive check, so do it only at the start and end of the steady period.
-            if next(self.unwell(reads_states=well_ns is None or is_over), None) is not None:
-                well_ns = None
-            elif well_ns is None:
-                well_ns = now_ns
+            if next(self.pending_problems(reads_states=healthy_ns is None or is_over), None) is not None:
+                healthy_ns = None
+            elif healthy_ns is None:
+                healthy_ns = now_ns
             elif is_over:
-                self._let_arrive()
+                self._drain_links()
                 # Nodes also write on their own, for example when an entry expires. Such a write may now be in flight.
-                if self.scheduler.now_ns == now_ns or next(self.unwell(), None) is None:
-                    return well_ns - healed_ns
-                well_ns = None
+                if self.scheduler.now_ns == now_ns or next(self.pending_problems(), None) is None:
+                    return healthy_ns - healed_ns
+                healthy_ns = None
         return None
 
-    def _let_arrive(self) -> None:
+    def _drain_links(self) -> None:
         """Waits for the link queues to drain.
 
         Nodes exchange messages even when idle, and a stream may still be waiting for a lost segment. The link then
@@ -334,7 +336,7 @@ class Run:
         if place is not None:
             self.trace.note("give_up_disks", place.name, ",".join(sorted(lost)))
             for name in sorted(lost):
-                place.go_on_without(name)
+                place.remove_voter(name)
 
     def _remove_awaited_voters(self) -> None:
         """Removes the departed voters for which jobs are waiting, as the manual tells an operator to."""
@@ -348,11 +350,11 @@ class Run:
         """Returns the work that workloads still have outstanding."""
         return [text for work in self.workloads for text in work.unfinished()]
 
-    def unwell(self, *, reads_states: bool = True) -> Iterator[str]:
+    def pending_problems(self, *, reads_states: bool = True) -> Iterator[str]:
         """Yields the reasons why the mesh is not healthy, cheapest checks first."""
         cluster = self.cluster
         if any(call.outcome is Outcome.OPEN for call in reversed(self.history.calls)):
-            yield "a call is not answered"
+            yield "a call has no reply"
         yield from stops_answered(self.history, ())
         # Equal bytes are not enough: a node may lack an event that was later overwritten.
         if not have_applied_the_same(cluster):
@@ -362,11 +364,11 @@ class Run:
         if len(cluster.nodes) == len(cluster.names):
             # Work that only a stopped node knows about cannot finish until that node is back.
             for work in self.workloads:
-                yield from work.unwell()
+                yield from work.pending_problems()
         if not reads_states:
             return
         for reader in self.readers:
-            yield from reader.unwell()
+            yield from reader.pending_problems()
         if len(digests(cluster)) > 1:
             yield "nodes hold different bytes"
 
@@ -377,7 +379,7 @@ class Run:
         for name, node in nodes.items():
             unknown = offering - node.known_to_offer() - {name} if node.is_ready else ()
             if unknown:
-                yield f"{name} knows of nothing that {sorted(unknown)} offer"
+                yield f"{name} does not know which actors {sorted(unknown)} offer"
 
     def close(self) -> None:
         """Kills all processes, so that none of their code runs later, not even during garbage collection."""
@@ -388,13 +390,13 @@ class Run:
         for name in self.cluster.names:
             self.cluster.crash(name, wipe=False)
 
-    def verdict(self, converged_ns: int | None, *, was_peaceful: bool = False) -> RunResult:
-        """Runs the checkers. With `was_peaceful`, the run had no faults and must also have reported no problems."""
+    def verdict(self, converged_ns: int | None, *, was_fault_free: bool = False) -> RunResult:
+        """Runs the checkers. With `was_fault_free`, the run had no faults and must also have reported no problems."""
         failures: list[str] = []
         if converged_ns is None:
             within = f"within {self.plan.settle_ns / SECOND_NS:g} s"
-            reasons = [*self.unwell(), *self._unfinished()] or ["not for long"]
-            failures = [f"liveness: not well {within} of the heal: {text}" for text in reasons]
+            reasons = [*self.pending_problems(), *self._unfinished()] or ["the mesh recovered only briefly"]
+            failures = [f"liveness: not healthy {within} after the faults ended: {text}" for text in reasons]
         failures += [f"raised: {text}" for text in self.cluster.breakages]
         is_forged = self.plan.hostile is not None and self.plan.hostile.mutate > 0
         if is_forged:
@@ -405,17 +407,17 @@ class Run:
         self.history.clocks_erred = any(self.counts[kind] for kind in ("clock_jump", "clock_drift", "clock_freeze"))
         self.history.clocks_jumped = bool(self.counts["clock_jump"])
         if is_forged:
-            failures += check_conduct(self.history, finals)
+            failures += check_behaviour(self.history, finals)
         else:
             failures += check_all(self.history, finals) + check_members(self.history)
             failures += [f"alarms: {text}" for text in unexpected_alarms(all_reports(self.cluster))]
         reports = all_reports(self.cluster)
         for work in self.workloads:
-            failures += [] if is_forged else work.verdict(was_peaceful=was_peaceful)
+            failures += [] if is_forged else work.verdict(was_fault_free=was_fault_free)
             reports.update(work.counted())
-        if was_peaceful:
-            unexpected = unexpected_in_peace(self.history, all_reports(self.cluster))
-            failures += [f"peace: {text}" for text in unexpected]
+        if was_fault_free:
+            unexpected = unexpected_without_faults(self.history, all_reports(self.cluster))
+            failures += [f"fault_free: {text}" for text in unexpected]
         return RunResult(
             seed=self.plan.seed,
             failures=failures,
@@ -477,9 +479,9 @@ def execute(plan: RunPlan, *, observer: Observer | None = None) -> RunResult:
     with complaints(run.cluster.failed), watching() as reached:
         try:
             run.start()
-            run.suffer()
+            run.run_faulty_phase()
             run.heal()
-            result = run.verdict(run.settle(), was_peaceful=run.plan.is_peaceful)
+            result = run.verdict(run.settle(), was_fault_free=run.plan.is_fault_free)
         finally:
             run.close()
     result.reached = reached

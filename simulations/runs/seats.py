@@ -21,7 +21,7 @@ def take(mesh: Run, name: str, expected: str | None, person: str) -> Any:
 def take_at_once(mesh: Run, people: Mapping[str, str], expected: str | None = None) -> list[Any]:
     """Requests the seat at several nodes at once, each for one person. Returns the results as `take` does."""
 
-    async def ask(client: SimulatedMesh, name: str, person: str) -> Any:
+    async def take_seat(client: SimulatedMesh, name: str, person: str) -> Any:
         try:
             written = await client.state(name).compare_and_set(client.system, SEAT, expected, person, timeout=TIMEOUT_S)
         except CallError as error:
@@ -29,6 +29,6 @@ def take_at_once(mesh: Run, people: Mapping[str, str], expected: str | None = No
         return written.applied, written.value
 
     async def ask_all(client: SimulatedMesh) -> list[Any]:
-        return await asyncio.gather(*(ask(client, name, person) for name, person in people.items()))
+        return await asyncio.gather(*(take_seat(client, name, person) for name, person in people.items()))
 
     return play(mesh, ask_all)

@@ -17,7 +17,7 @@ from simulations.runs.run import RunOptions, RunResult, collect_rarely, plan_of,
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Orders:
+class WorkerOptions:
     """Extra work for each seed.
 
     Attributes:
@@ -36,7 +36,7 @@ def run_seeds(
     options: RunOptions,
     *,
     jobs: int,
-    orders: Orders | None = None,
+    worker_options: WorkerOptions | None = None,
     may_begin: Callable[[], bool] = lambda: True,
 ) -> Iterator[RunResult]:
     """Yields the result of each seed as it finishes.
@@ -48,14 +48,14 @@ def run_seeds(
         seeds: the seeds in the order in which they start; may be endless.
         options: the options of all runs.
         jobs: the number of worker processes.
-        orders: the extra work for each seed.
+        worker_options: the extra work for each seed.
         may_begin: called before each seed. If it returns False, only the running seeds finish.
     """
-    orders = orders or Orders()
+    worker_options = worker_options or WorkerOptions()
     waiting = iter(seeds)
     if jobs == 1:
         while may_begin() and (seed := next(waiting, None)) is not None:
-            yield attempt(seed, options, orders)
+            yield attempt(seed, options, worker_options)
         return
     # Spawned and not forked, so that a child can't depend on the parent's state.
     context = multiprocessing.get_context("spawn")
@@ -64,7 +64,7 @@ def run_seeds(
     try:
         while True:
             while len(running) < jobs and may_begin() and (seed := next(waiting, None)) is not None:
-                running.add(executor.submit(attempt, seed, options, orders))
+                running.add(executor.submit(attempt, seed, options, worker_options))
             if not running:
                 return
             done, running = wait(running, return_when=FIRST_COMPLETED)
@@ -79,22 +79,22 @@ def run_seeds(
         executor.shutdown(cancel_futures=True)
 
 
-def attempt(seed: int, options: RunOptions, orders: Orders | None = None) -> RunResult:
+def attempt(seed: int, options: RunOptions, worker_options: WorkerOptions | None = None) -> RunResult:
     """Runs one seed. An exception fails that seed and does not stop the others."""
-    orders = orders or Orders()
+    worker_options = worker_options or WorkerOptions()
     try:
         result = simulate(seed, options)
     except Exception as error:
         last = traceback.extract_tb(error.__traceback__)[-1]
         where = f"{os.path.relpath(last.filename)}:{last.lineno}"
         result = RunResult(seed=seed, failures=[f"raised {type(error).__name__} at {where}: {error}"[:300]])
-    if orders.repeat_every and seed % orders.repeat_every == 0 and result.trace_hash:
+    if worker_options.repeat_every and seed % worker_options.repeat_every == 0 and result.trace_hash:
         result.is_repeated = True
         elsewhere = hash_elsewhere(seed, options)
         if elsewhere != result.trace_hash:
             result.failures.append(f"reproducible: hash {result.trace_hash} here, {elsewhere} in another process")
-    if orders.traces is not None and (result.failures or orders.all_traces):
-        write_trace(orders.traces, plan_of(seed, options), result, replay=replay_command(seed, options))
+    if worker_options.traces is not None and (result.failures or worker_options.all_traces):
+        write_trace(worker_options.traces, plan_of(seed, options), result, replay=replay_command(seed, options))
     return result
 
 

@@ -32,7 +32,7 @@ def _join(mesh: Run) -> list[str]:
     split = [path for a in first for b in new for path in ((a, b), (b, a))]
     cluster.network.cut(split)
     if any(set(first) & set(cluster.nodes[name].replica.voters(MESH_SYSTEM)) for name in new):
-        return ["they know who votes: the cut came too late"]
+        return ["the nodes already know the voters: the partition began too late"]
     mesh.advance(20)
     writer = cluster.nodes[first[0]]
     writer.replica.update(KEY, [Operation("add", ("milk",))], ticket=None, wall_ms=writer.wall_ms())
@@ -41,9 +41,13 @@ def _join(mesh: Run) -> list[str]:
     mesh.advance(20)
     late = {name: read(mesh, name) for name in cluster.names}
     return [
-        *([] if early.pop(first[0]) == ("milk",) else ["two new nodes hold up a majority of the others"]),
-        *(f"{name} reads {told!r} without those it had met" for name, told in early.items() if told != "nothing"),
-        *(f"{name} reads {told!r} in the end" for name, told in late.items() if told != ("milk",)),
+        *([] if early.pop(first[0]) == ("milk",) else ["two new nodes block the majority of the other nodes"]),
+        *(
+            f"{name} reads {value!r} without the nodes that it had met"
+            for name, value in early.items()
+            if value != "nothing"
+        ),
+        *(f"{name} reads {value!r} in the end" for name, value in late.items() if value != ("milk",)),
     ]
 
 

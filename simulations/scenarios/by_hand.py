@@ -16,10 +16,10 @@ SYSTEM = "shop"
 WALL_MS = 1_750_000_000_000
 
 
-class Hand:
+class ManualMesh:
     """Fully linked replicas whose messages are delivered only by `deliver`.
 
-    Disk writes complete at once. Time advances only in `ask`, or if a scenario moves the wall clock.
+    Disk writes complete at once. Time advances only in `request_repair`, or if a scenario moves the wall clock.
 
     Args:
         names: the names of the replicas.
@@ -73,7 +73,7 @@ class Hand:
         """Drops the payloads in flight on a path."""
         self._waiting.pop((source, destination), None)
 
-    def ask(self, name: str, peer: str) -> None:
+    def request_repair(self, name: str, peer: str) -> None:
         """Makes a replica request a full repair from a peer, as if their link had refused pushes."""
         replica = self.replicas[name]
         replica.refused(peer, now_ns=self.now_ns)
@@ -104,7 +104,7 @@ class Hand:
         for name in self.replicas:
             for peer in self.replicas:
                 if name != peer:
-                    self.ask(name, peer)
+                    self.request_repair(name, peer)
                     while self.waiting(name, peer) or self.waiting(peer, name):
                         self.deliver(name, peer)
                         self.deliver(peer, name)

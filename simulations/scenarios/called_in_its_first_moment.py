@@ -26,7 +26,7 @@ def _call(kind: str) -> list[str]:
         mesh.start()
         mesh.advance(10)
         first, *_, last = cluster.names
-        told = [take(mesh, first, None, "anna")]
+        replies = [take(mesh, first, None, "anna")]
         split: list[Path] = []
         if kind == "added":
             name = cluster.join()
@@ -38,10 +38,10 @@ def _call(kind: str) -> list[str]:
             split = around(name, cluster.names) if kind == "in a partition" else split
             cluster.network.cut(split)
             cluster.restart(name)
-        told.append(take(mesh, name, None, "bert"))
+        replies.append(take(mesh, name, None, "bert"))
         cluster.network.heal(split)
         mesh.advance(10)
-        told += [take(mesh, each, "anna", "anna") for each in cluster.names]
+        replies += [take(mesh, each, "anna", "anna") for each in cluster.names]
         second = (True, "bert") if split else (False, "anna")
         expected = [(True, "anna"), second, *[(True, "anna")] * len(cluster.names)]
-        return [] if told == expected else [f"{name}, {kind}: the seat was anna's, and callers were told {told}"]
+        return [] if replies == expected else [f"{name}, {kind}: the seat was anna's, but the replies were {replies}"]

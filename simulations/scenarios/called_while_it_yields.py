@@ -21,7 +21,7 @@ def run() -> list[str]:
         mesh.start()
         mesh.advance(10)
         first, *_, last = cluster.names
-        told = [take(mesh, first, None, "anna")]
+        replies = [take(mesh, first, None, "anna")]
         cluster.crash(last, wipe=True)
         split = around(last, cluster.names)
         cluster.network.cut(split)
@@ -32,8 +32,8 @@ def run() -> list[str]:
         disk = cluster.disk_of(last)
         shape, disk.shape = disk.shape, replace(disk.shape, sync_ns_min=2 * SECOND_NS, sync_ns_max=2 * SECOND_NS)
         mesh.scheduler.after(SECOND_NS, lambda: setattr(disk, "shape", shape))
-        told.append(take(mesh, last, None, "bert"))
+        replies.append(take(mesh, last, None, "bert"))
         mesh.advance(20)
-        told += [take(mesh, name, "anna", "anna") for name in cluster.names]
+        replies += [take(mesh, name, "anna", "anna") for name in cluster.names]
         expected = [(True, "anna"), "timeout", *[(True, "anna")] * 3]
-        return [] if told == expected else [f"the seat was anna's, and callers were told {told}"]
+        return [] if replies == expected else [f"the seat was anna's, but the replies were {replies}"]

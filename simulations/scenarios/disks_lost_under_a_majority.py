@@ -30,7 +30,7 @@ def _lose_disks(mesh: Run) -> list[str]:
     writer = cluster.nodes[first]
     writer.replica.update(KEY, [Operation("add", ("milk",))], ticket=None, wall_ms=writer.wall_ms())
     if read(mesh, first) != ("milk",):
-        return ["three of five are no majority"]
+        return ["three of five nodes did not form a majority"]
     for name in (first, *lost):
         cluster.crash(name, wipe=name != first)
     cluster.network.heal(split)
@@ -42,6 +42,6 @@ def _lose_disks(mesh: Run) -> list[str]:
     mesh.advance(10)
     late = {name: read(mesh, name) for name in cluster.names}
     return [
-        *(f"{name} reads {told!r} while only {first} can know" for name, told in early.items() if told != "nothing"),
-        *(f"{name} reads {told!r} in the end" for name, told in late.items() if told != ("milk",)),
+        *(f"{name} reads {value!r} while only {first} can know" for name, value in early.items() if value != "nothing"),
+        *(f"{name} reads {value!r} in the end" for name, value in late.items() if value != ("milk",)),
     ]

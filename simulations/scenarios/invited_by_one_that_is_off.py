@@ -19,13 +19,13 @@ def run() -> list[str]:
         cluster.inviters = dict.fromkeys(invited, first)
         cluster.restart(first)
         mesh.advance(3)
-        told = [take(mesh, first, None, "anna")]
+        replies = [take(mesh, first, None, "anna")]
         cluster.crash(first, wipe=False)
         for name in invited:
             cluster.restart(name)
-        told.append(take(mesh, invited[0], None, "bert"))
+        replies.append(take(mesh, invited[0], None, "bert"))
         cluster.restart(first)
         mesh.advance(5)
-        told += [take(mesh, name, "anna", "anna") for name in cluster.names]
+        replies += [take(mesh, name, "anna", "anna") for name in cluster.names]
         expected = [(True, "anna"), "timeout", *[(True, "anna")] * 3]
-        return [] if told == expected else [f"the seat was anna's, and callers were told {told}"]
+        return [] if replies == expected else [f"the seat was anna's, but the replies were {replies}"]

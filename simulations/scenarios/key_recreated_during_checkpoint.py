@@ -101,7 +101,7 @@ def run() -> list[str]:
     after.update(BASKET, "add", "eggs")
     after.write(until_running=False)
     return [
-        f"made again {when} a checkpoint began: {problem}"
+        f"recreated {when} a checkpoint began: {problem}"
         for when, node in (("before", before), ("after", after))
         for problem in node.problems
     ]

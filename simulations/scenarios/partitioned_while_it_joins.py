@@ -29,12 +29,12 @@ def run() -> list[str]:
         cluster.network.heal(split)
         _cut_when_seated(mesh, first, others)
         mesh.advance(3)
-        told = [take(mesh, first, None, "anna"), take(mesh, others[0], None, "bert")]
+        replies = [take(mesh, first, None, "anna"), take(mesh, others[0], None, "bert")]
         cluster.network.heal(around(first, cluster.names))
         mesh.advance(20)
-        told += [take(mesh, name, "anna", "anna") for name in cluster.names]
+        replies += [take(mesh, name, "anna", "anna") for name in cluster.names]
         expected = [(True, "anna"), "timeout", *[(True, "anna")] * 3]
-        return [] if told == expected else [f"the seat was anna's, and callers were told {told}"]
+        return [] if replies == expected else [f"the seat was anna's, but the replies were {replies}"]
 
 
 def _cut_when_seated(mesh: Run, first: str, others: list[str]) -> None:

@@ -6,7 +6,7 @@ is sent in a later chunk, without x. Its context must include the add's dot, whi
 Otherwise B keeps x, marks the removal as applied, and the replicas never converge.
 """
 
-from simulations.scenarios.by_hand import Hand
+from simulations.scenarios.by_hand import ManualMesh
 
 # Four chunks of 192 KiB may be in flight; these need seven.
 LARGE = 64
@@ -15,31 +15,31 @@ LARGE_BYTES = 20_000
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    hand = Hand("a", "b", "c")
+    mesh = ManualMesh("a", "b", "c")
     for number in range(LARGE):
         # The hash tag puts these entries in the set's shard, because each shard is repaired separately.
-        hand.update("a", f"{{basket}}large-{number:02}", "LWWRegister", "set", "." * LARGE_BYTES)
+        mesh.update("a", f"{{basket}}large-{number:02}", "LWWRegister", "set", "." * LARGE_BYTES)
     # Written after the large entries, so that it goes into the last chunk.
-    hand.update("a", "basket", "ORSet", "add", "y")
-    hand.lose("a", "b")
-    hand.lose("a", "c")
-    hand.update("c", "basket", "ORSet", "add", "x")
-    hand.deliver("c", "b")
-    hand.update("c", "basket", "ORSet", "remove", "x")
-    hand.lose("c", "b")
-    hand.ask("a", "b")
-    hand.deliver("a", "b")
-    hand.deliver("b", "a")
-    if not 1 < hand.waiting("a", "b") < 7:
-        return [f"expected a repair that waits for acknowledgements, got {hand.waiting('a', 'b')} payloads"]
-    hand.deliver("c", "a")
-    while hand.waiting("a", "b") or hand.waiting("b", "a"):
-        hand.deliver("a", "b")
-        hand.deliver("b", "a")
-    hand.settle()
+    mesh.update("a", "basket", "ORSet", "add", "y")
+    mesh.lose("a", "b")
+    mesh.lose("a", "c")
+    mesh.update("c", "basket", "ORSet", "add", "x")
+    mesh.deliver("c", "b")
+    mesh.update("c", "basket", "ORSet", "remove", "x")
+    mesh.lose("c", "b")
+    mesh.request_repair("a", "b")
+    mesh.deliver("a", "b")
+    mesh.deliver("b", "a")
+    if not 1 < mesh.waiting("a", "b") < 7:
+        return [f"expected a repair that waits for acknowledgements, got {mesh.waiting('a', 'b')} payloads"]
+    mesh.deliver("c", "a")
+    while mesh.waiting("a", "b") or mesh.waiting("b", "a"):
+        mesh.deliver("a", "b")
+        mesh.deliver("b", "a")
+    mesh.settle()
     expected = ("y",)
     return [
-        f"{name} reads {hand.value(name, 'basket', 'ORSet')!r}, expected {expected!r}"
-        for name in hand.replicas
-        if hand.value(name, "basket", "ORSet") != expected
+        f"{name} reads {mesh.value(name, 'basket', 'ORSet')!r}, expected {expected!r}"
+        for name in mesh.replicas
+        if mesh.value(name, "basket", "ORSet") != expected
     ]

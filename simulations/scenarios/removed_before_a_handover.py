@@ -6,35 +6,35 @@ end mark both events as applied, so B must remove the milk; otherwise only an au
 """
 
 from crdtmesh.replication.options import ReplicationOptions
-from simulations.scenarios.by_hand import Hand
+from simulations.scenarios.by_hand import ManualMesh
 
 
 def run() -> list[str]:
     """Runs the scenario and returns its violations."""
-    hand = Hand("a", "b", "c", options=ReplicationOptions(shards=1))
-    hand.update("c", "basket", "ORSet", "add", "milk")
-    hand.deliver("c", "a")
-    hand.update("a", "basket", "ORSet", "remove", "milk")
-    hand.update("a", "stock", "PNCounter", "increment", 1)
-    hand.lose("a", "b")
-    hand.lose("a", "c")
-    hand.forget("a")
-    hand.ask("b", "a")
-    hand.deliver("b", "a")  # b's digest
-    hand.deliver("a", "b")
-    hand.deliver("b", "a")  # b's applied set, which is below a's trim point
-    hand.tick("a")  # a offers the shard
-    hand.deliver("a", "b")
-    hand.tick("b")  # b has compared the bucket hashes
-    hand.deliver("c", "b")
+    mesh = ManualMesh("a", "b", "c", options=ReplicationOptions(shards=1))
+    mesh.update("c", "basket", "ORSet", "add", "milk")
+    mesh.deliver("c", "a")
+    mesh.update("a", "basket", "ORSet", "remove", "milk")
+    mesh.update("a", "stock", "PNCounter", "increment", 1)
+    mesh.lose("a", "b")
+    mesh.lose("a", "c")
+    mesh.forget("a")
+    mesh.request_repair("b", "a")
+    mesh.deliver("b", "a")  # b's digest
+    mesh.deliver("a", "b")
+    mesh.deliver("b", "a")  # b's applied set, which is below a's trim point
+    mesh.tick("a")  # a offers the shard
+    mesh.deliver("a", "b")
+    mesh.tick("b")  # b has compared the bucket hashes
+    mesh.deliver("c", "b")
     problems = []
-    if hand.value("b", "basket", "ORSet") != ("milk",):
-        problems.append(f"expected the late push at b, got {hand.value('b', 'basket', 'ORSet')!r}")
-    while hand.waiting("a", "b") or hand.waiting("b", "a"):
-        hand.deliver("b", "a")
-        hand.deliver("a", "b")
-    if hand.value("b", "stock", "PNCounter") != 1:
-        problems.append(f"expected the shard at b, got stock {hand.value('b', 'stock', 'PNCounter')!r}")
-    if hand.value("b", "basket", "ORSet") is not None:
-        problems.append(f"b reads {hand.value('b', 'basket', 'ORSet')!r}, which was removed")
+    if mesh.value("b", "basket", "ORSet") != ("milk",):
+        problems.append(f"expected the late push at b, got {mesh.value('b', 'basket', 'ORSet')!r}")
+    while mesh.waiting("a", "b") or mesh.waiting("b", "a"):
+        mesh.deliver("b", "a")
+        mesh.deliver("a", "b")
+    if mesh.value("b", "stock", "PNCounter") != 1:
+        problems.append(f"expected the shard at b, got stock {mesh.value('b', 'stock', 'PNCounter')!r}")
+    if mesh.value("b", "basket", "ORSet") is not None:
+        problems.append(f"b reads {mesh.value('b', 'basket', 'ORSet')!r}, which was removed")
     return problems

@@ -30,12 +30,12 @@ def _remove(mesh: Run) -> list[str]:
         mesh.advance(10)
     writer = cluster.nodes[many[0]]
     writer.replica.update(KEY, [Operation("add", ("milk",))], ticket=None, wall_ms=writer.wall_ms())
-    told = {name: read(mesh, name) for name in (many[0], few[0])}
+    replies = {name: read(mesh, name) for name in (many[0], few[0])}
     cluster.network.heal(split)
     mesh.advance(20)
     late = read(mesh, few[0])
     return [
-        *([] if told[many[0]] == ("milk",) else ["three of five are no majority"]),
-        *([] if told[few[0]] == "nothing" else [f"two of five read {told[few[0]]!r} by themselves"]),
+        *([] if replies[many[0]] == ("milk",) else ["three of five nodes did not form a majority"]),
+        *([] if replies[few[0]] == "nothing" else [f"two of five read {replies[few[0]]!r} by themselves"]),
         *([] if late == ("milk",) else [f"they read {late!r} in the end"]),
     ]

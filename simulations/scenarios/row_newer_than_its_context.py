@@ -39,5 +39,5 @@ def run() -> list[str]:
                 replica.persisted(output.seq, now_ns=0)
         # Check what a restart after a crash at this moment would load.
         if _started(disk, number).digest("shop") != replica.digest("shop"):
-            problems.append(f"after update {number - 1} the disk holds something else than was written")
+            problems.append(f"after update {number - 1} the disk differs from what was written")
     return problems

@@ -14,7 +14,7 @@ def run() -> list[str]:
     """Runs the scenario and returns its violations."""
     with contextlib.closing(Run(RunPlan(seed=1, nodes=3, faulty_ns=0))) as mesh:
         mesh.start()
-        told = take_at_once(mesh, {name: f"the person at {name}" for name in mesh.cluster.names})
-        given = [person for is_given, person in told if is_given]
-        is_one = len(given) == 1 and {person for _, person in told} == {*given}
-        return [] if is_one else [f"callers were told {told}"]
+        replies = take_at_once(mesh, {name: f"the person at {name}" for name in mesh.cluster.names})
+        given = [person for is_given, person in replies if is_given]
+        is_one = len(given) == 1 and {person for _, person in replies} == {*given}
+        return [] if is_one else [f"the replies were {replies}"]

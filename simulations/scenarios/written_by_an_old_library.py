@@ -31,7 +31,7 @@ def run() -> list[str]:
         mesh.start()
         mesh.advance(3)
         if not _write_with_the_old_library(mesh):
-            return ["no writer merged its updates: this tries nothing"]
+            return ["no writer merged its updates: the scenario tests nothing"]
         before = play(mesh, _read)
         for name in cluster.names:
             cluster.crash(name, wipe=False)
@@ -52,11 +52,11 @@ def as_released(update: bytes) -> bytes:
 
 def _write_with_the_old_library(mesh: Run) -> list[bytes]:
     """Writes the text with the old library's behaviour, and returns the merged updates."""
-    made: list[bytes] = []
+    updates: list[bytes] = []
 
     def own_history(self: Sequence, after: list[bytes]) -> bytes:
-        made.append(as_released(original(self, after)))
-        return made[-1]
+        updates.append(as_released(original(self, after)))
+        return updates[-1]
 
     original, library = Sequence.own_history, Patch()
     library.setattr(Sequence, "own_history", own_history)
@@ -64,7 +64,7 @@ def _write_with_the_old_library(mesh: Run) -> list[bytes]:
         play(mesh, _write)
     finally:
         library.undo()
-    return made
+    return updates
 
 
 async def _write(client: SimulatedMesh) -> None:

@@ -47,14 +47,20 @@ def call_id_of(task: Task) -> str:
 
 
 def declare(
-    system: System, node: str, book: TaskHistory, scheduler: Scheduler, *, has_hermit: bool, kill: Callable[[], object]
+    system: System,
+    node: str,
+    task_history: TaskHistory,
+    scheduler: Scheduler,
+    *,
+    has_hermit: bool,
+    kill: Callable[[], object],
 ) -> None:
     """Adds the actors to a node's host; `kill` ends that host."""
 
     class Target:
         @action(name=WORK, retry=Retry(ATTEMPTS, backoff="200ms", on=HandlerFailed))
         async def work(self, ctx: Context[Any], number: int) -> None:
-            task = book.tasks[number]
+            task = task_history.tasks[number]
             run = TaskRun(node=node, began_ns=scheduler.now_ns, attempt=ctx.attempt, operation_id=ctx.operation_id)
             task.runs.append(run)
             if task.is_poison:
@@ -73,7 +79,7 @@ def declare(
     class Relay:
         @action(name=WORK)
         def work(self, ctx: Context[Any], number: int) -> None:
-            task = book.tasks[number]
+            task = task_history.tasks[number]
             _, name, parent = address_of(task.target)
             ctx.effect(name, WORK, number, parent=parent, delay=task.delay_ms / 1_000, call_id=call_id_of(task))
 

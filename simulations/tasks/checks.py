@@ -27,9 +27,9 @@ class Finals(NamedTuple):
     dead: Collection[int]
 
 
-def unfinished(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def unfinished(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """An acknowledged call succeeds, unless it is cancelled or becomes a dead letter."""
-    for task in book.tasks:
+    for task in task_history.tasks:
         if task.outcome is not Outcome.OK or task.may_be_cancelled or task.number in finals.dead:
             continue
         if _lost_a_disk(history, task.sent_ns):
@@ -39,81 +39,91 @@ def unfinished(book: TaskHistory, history: History, finals: Finals) -> Iterator[
             yield f"call {task.number} of {task.target} was acknowledged by {task.node} and never took effect"
 
 
-def refused_never_runs(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def refused_never_runs(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """A call that was refused as not applied never runs, and all attempts of a call have one operation id."""
     del history, finals
-    for task in book.tasks:
+    for task in task_history.tasks:
         if task.outcome is Outcome.FAILED and task.runs:
-            yield f"call {task.number} was refused, and ran on {task.runs[0].node}"
+            yield f"call {task.number} was refused, but ran on {task.runs[0].node}"
         if len({run.operation_id for run in task.runs}) > 1:
             yield f"call {task.number} ran under different operation ids"
 
 
-def applied_once(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def applied_once(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """An opaque state applies a call exactly once, whatever fails."""
     for node, numbers in finals.vaults.items():
         for number, count in Counter(numbers).items():
-            if count > 1 and not _lost_a_disk(history, book.tasks[number].sent_ns):
+            if count > 1 and not _lost_a_disk(history, task_history.tasks[number].sent_ns):
                 yield f"call {number} is in the vault {count} times on {node}"
 
 
-def repeated_only_after_a_failure(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def repeated_only_after_a_failure(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """A call runs again only if its handler raised, or a node that ran it has failed."""
     del finals
-    for task in book.tasks:
+    for task in task_history.tasks:
         for first, second in pairwise(task.runs):
-            if not (first.has_raised or task.target == VAULT or _may_repeat(book, history, task, first, second)):
+            if not (
+                first.has_raised or task.target == VAULT or _may_repeat(task_history, history, task, first, second)
+            ):
                 yield f"call {task.number} of {task.target} ran on {first.node}, which did not fail, and {second.node}"
 
 
-def isolated_nodes_run_their_own(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def isolated_nodes_run_their_own(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """A node without a majority runs only calls that were submitted at a node without a majority."""
     del history, finals
-    for task in book.tasks:
+    for task in task_history.tasks:
         for run in task.runs:
             began_ns = run.began_ns
-            if task.is_relayed or not book.isolated.throughout(run.node, began_ns - IN_FLIGHT_NS, began_ns):
+            if task.is_relayed or not task_history.isolated.throughout(run.node, began_ns - IN_FLIGHT_NS, began_ns):
                 continue
             # A node that is linked to the isolated node may send it a call, if the actor is not at its own host.
-            is_routed = task.target in (PORTER, HERMIT) or book.hostless.anywhere(began_ns - 3 * IN_FLIGHT_NS, began_ns)
+            is_routed = task.target in (PORTER, HERMIT) or task_history.hostless.anywhere(
+                began_ns - 3 * IN_FLIGHT_NS, began_ns
+            )
             if run.node != task.node and not is_routed:
                 yield f"call {task.number} was submitted at {task.node}, and ran on {run.node} without a majority"
 
 
-def dead_only_when_exhausted(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def dead_only_when_exhausted(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """A call becomes a dead letter only by its own fault, or after many interruptions."""
     del history
     for number in finals.dead:
-        task = book.tasks[number]
+        task = task_history.tasks[number]
         has_run_out = any(run.attempt >= ATTEMPTS and run.has_raised for run in task.runs)
         if not (task.is_poison or has_run_out or any(run.attempt > ATTEMPTS for run in task.runs)):
             yield f"call {number} became a dead letter after the attempts {[run.attempt for run in task.runs]}"
 
 
-def cancelled_never_runs(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def cancelled_never_runs(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """A cancellation that returns True prevents all later attempts, and finds no attempt that is running or done."""
     del finals
-    for task in book.tasks:
+    for task in task_history.tasks:
         at_ns = task.cancelled_ns
         if at_ns is None or _lost_a_disk(history, task.sent_ns):
             continue
         for run in task.runs:
-            is_calm = book.is_calm(min(at_ns, run.began_ns) - IN_FLIGHT_NS, max(at_ns, run.began_ns))
-            has_spread = book.is_calm(run.began_ns - SPREAD_NS, run.began_ns) and at_ns + SPREAD_NS < run.began_ns
-            if not run.has_raised and (has_spread or (is_calm and book.has_good_links)):
-                yield f"call {task.number} was cancelled, and ran on {run.node}"
+            is_fault_free = task_history.is_fault_free(
+                min(at_ns, run.began_ns) - IN_FLIGHT_NS, max(at_ns, run.began_ns)
+            )
+            has_spread = (
+                task_history.is_fault_free(run.began_ns - SPREAD_NS, run.began_ns) and at_ns + SPREAD_NS < run.began_ns
+            )
+            if not run.has_raised and (has_spread or (is_fault_free and task_history.has_good_links)):
+                yield f"call {task.number} was cancelled, but ran on {run.node}"
 
 
-def starts_in_time(book: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+def starts_in_time(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
     """In a healthy mesh no call starts before its time, and none waits for long."""
     del finals
-    for task in book.tasks:
+    for task in task_history.tasks:
         if task.outcome is not Outcome.OK or not task.runs or history.clocks_erred or task.target == HERMIT:
             continue
         began_ns, delay_ns = task.runs[0].began_ns, task.delay_ms * MILLISECOND_NS
         if began_ns < task.sent_ns + delay_ns - 2 * MILLISECOND_NS:
-            yield f"call {task.number} ran before its time"
-        if began_ns > task.answered_ns + delay_ns + START_NS and book.is_calm(began_ns - START_NS, began_ns):
+            yield f"call {task.number} ran early"
+        if began_ns > task.answered_ns + delay_ns + START_NS and task_history.is_fault_free(
+            began_ns - START_NS, began_ns
+        ):
             yield f"call {task.number} of {task.target} waited for {START_NS // SECOND_NS} s in a healthy mesh"
 
 
@@ -129,27 +139,29 @@ CHECKERS: Final = (
 )
 
 
-def check_tasks(book: TaskHistory, history: History, finals: Finals) -> list[str]:
+def check_tasks(task_history: TaskHistory, history: History, finals: Finals) -> list[str]:
     """Runs all checks, and returns the first few violations of each."""
-    return [f"{check.__name__}: {text}" for check in CHECKERS for text in list(check(book, history, finals))[:3]]
+    return [
+        f"{check.__name__}: {text}" for check in CHECKERS for text in list(check(task_history, history, finals))[:3]
+    ]
 
 
-def _may_repeat(book: TaskHistory, history: History, task: Task, first: TaskRun, second: TaskRun) -> bool:
+def _may_repeat(task_history: TaskHistory, history: History, task: Task, first: TaskRun, second: TaskRun) -> bool:
     since_ns = first.began_ns - IN_FLIGHT_NS
-    if book.failed.during(first.node, since_ns, second.began_ns) or _lost_a_disk(history, since_ns):
+    if task_history.failed.during(first.node, since_ns, second.began_ns) or _lost_a_disk(history, since_ns):
         return True
     # A call is sent to another node if its actor is stateless or has no local host. It is repeated if that link breaks.
-    may_be_routed = task.target == PORTER or book.hostless.anywhere(since_ns, second.began_ns)
-    if may_be_routed and not book.is_calm(since_ns, second.began_ns):
+    may_be_routed = task.target == PORTER or task_history.hostless.anywhere(since_ns, second.began_ns)
+    if may_be_routed and not task_history.is_fault_free(since_ns, second.began_ns):
         return True
-    if not book.failed.during(second.node, second.began_ns - IN_FLIGHT_NS, second.began_ns):
+    if not task_history.failed.during(second.node, second.began_ns - IN_FLIGHT_NS, second.began_ns):
         return False
     # The second node has no majority. It may run its own calls, all calls as one of two voters, and calls in flight.
     is_in_flight = second.began_ns < first.began_ns + IN_FLIGHT_NS
     return (
         task.is_relayed
         or task.node == second.node
-        or book.voters_min <= 2
+        or task_history.voters_min <= 2
         or is_in_flight
         or _was_paused(history, second)
     )
@@ -159,7 +171,7 @@ def _was_paused(history: History, run: TaskRun) -> bool:
     """Whether the node was paused just before, so that the call may have been on its way to the host."""
     return any(
         node == run.node and begin_ns <= run.began_ns <= end_ns + IN_FLIGHT_NS
-        for node, begin_ns, end_ns in history.held_up
+        for node, begin_ns, end_ns in history.stalled_spans
     )
 
 

@@ -61,7 +61,7 @@ class TaskRun:
     has_succeeded: bool = False
 
 
-class Troubles:
+class FaultIntervals:
     """The sampled periods in which each node had one kind of problem, such as being isolated."""
 
     def __init__(self) -> None:
@@ -102,13 +102,13 @@ class TaskHistory:
     """
 
     tasks: list[Task] = field(default_factory=list)
-    failed: Troubles = field(default_factory=Troubles)
-    isolated: Troubles = field(default_factory=Troubles)
-    unlinked: Troubles = field(default_factory=Troubles)
-    hostless: Troubles = field(default_factory=Troubles)
+    failed: FaultIntervals = field(default_factory=FaultIntervals)
+    isolated: FaultIntervals = field(default_factory=FaultIntervals)
+    unlinked: FaultIntervals = field(default_factory=FaultIntervals)
+    hostless: FaultIntervals = field(default_factory=FaultIntervals)
     voters_min: int = 64
     has_good_links: bool = False
 
-    def is_calm(self, first_ns: int, last_ns: int) -> bool:
+    def is_fault_free(self, first_ns: int, last_ns: int) -> bool:
         """Whether all nodes were healthy and linked during this time."""
         return not (self.failed.anywhere(first_ns, last_ns) or self.unlinked.anywhere(first_ns, last_ns))

@@ -62,7 +62,7 @@ class Story:
     def verdict(self, *once: Task) -> list[str]:
         """Returns the violations. Each call in `once` must have run exactly once."""
         wrong = [f"call {task.number} ran on {[run.node for run in task.runs]}" for task in once if len(task.runs) != 1]
-        return [*self.cluster.breakages, *self.work.verdict(was_peaceful=False), *wrong]
+        return [*self.cluster.breakages, *self.work.verdict(was_fault_free=False), *wrong]
 
 
 @contextlib.contextmanager

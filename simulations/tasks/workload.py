@@ -14,7 +14,7 @@ from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra, ReplyColumns
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
-from simulations.clients.history import History, Outcome, told_by
+from simulations.clients.history import History, Outcome, outcome_of_failure
 from simulations.clients.workload import SYSTEM
 from simulations.runs.plan import DiskShape, PathShape, RunPlan
 from simulations.tasks import actors
@@ -47,14 +47,14 @@ class _Caller:
         for number, type_url in zip(columns.ids, columns.type_urls, strict=True):
             self.open.pop(number)(Outcome.OK, type_url)
         for failure in columns.failures:
-            self.open.pop(failure.id)(told_by(failure)[0], "")
+            self.open.pop(failure.id)(outcome_of_failure(failure)[0], "")
 
 
 class TaskWork(Workload):
     """Submits and cancels durable calls at random nodes.
 
     Attributes:
-        book: the recorded history.
+        task_history: the recorded history.
     """
 
     def __init__(
@@ -79,9 +79,9 @@ class TaskWork(Workload):
         self._requests = 0
         self._is_stopped = False
         # The calls that a wrong clock has postponed. The run does not wait for them.
-        self._put_off: set[int] = set()
+        self._postponed: set[int] = set()
         is_plain = (plan.segments, plan.payload_loss, plan.disk) == (PathShape(), None, DiskShape())
-        self.book = TaskHistory(has_good_links=is_plain and not (plan.faults.slow_spells or plan.faults.stalls))
+        self.task_history = TaskHistory(has_good_links=is_plain and not (plan.faults.slow_spells or plan.faults.stalls))
         self._hosts: dict[str, int] = {}
 
     # --- `Workload`
@@ -91,9 +91,9 @@ class TaskWork(Workload):
         del rng, clock
         self._hosts[node] = self._hosts.get(node, 0) + 1
         if self._hosts[node] > 1:
-            self.book.failed.add(node, self._scheduler.now_ns, self._scheduler.now_ns)
+            self.task_history.failed.add(node, self._scheduler.now_ns, self._scheduler.now_ns)
         kill = partial(self._mesh.crash_host, node)
-        actors.declare(system, node, self.book, self._scheduler, has_hermit=node == self._first, kill=kill)
+        actors.declare(system, node, self.task_history, self._scheduler, has_hermit=node == self._first, kill=kill)
 
     def opened(self, node: SimulatedNode) -> None:
         """Connects to a node, and records each loss of its lease."""
@@ -102,13 +102,13 @@ class TaskWork(Workload):
 
         def changed() -> None:
             if lease.state is not LeaseState.CURRENT:
-                self.book.failed.add(node.name, self._scheduler.now_ns, self._scheduler.now_ns)
+                self.task_history.failed.add(node.name, self._scheduler.now_ns, self._scheduler.now_ns)
 
         node.engine.runtime._kernel.lease.listeners.append(changed)  # private: production has no use for it
 
     def lost(self, node: SimulatedNode) -> None:
         """Ends the requests of a node that is gone."""
-        self.book.failed.add(node.name, self._scheduler.now_ns, self._scheduler.now_ns)
+        self.task_history.failed.add(node.name, self._scheduler.now_ns, self._scheduler.now_ns)
         self._hosts.pop(node.name, None)
         caller = self._callers.pop(node.name, None)
         for done in [] if caller is None else caller.open.values():
@@ -124,22 +124,22 @@ class TaskWork(Workload):
         """Submits no further call."""
         self._is_stopped = True
 
-    def unwell(self) -> list[str]:
+    def pending_problems(self) -> list[str]:
         """Reports an unanswered request, or the first acknowledged call that has not taken effect yet."""
         if any(caller.open for caller in self._callers.values()):
-            return ["a request about a durable call is not answered"]
+            return ["a request about a durable call has no reply"]
         return [
             text for text, _ in zip(unfinished(self._owed(), self._history, self._finals()), range(1), strict=False)
         ]
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns the violated guarantees."""
-        del was_peaceful
+        del was_fault_free
         return check_tasks(self._owed(), self._history, self._finals())
 
     def counted(self) -> Mapping[str, int]:
         """Returns event counts for the report."""
-        tasks = self.book.tasks
+        tasks = self.task_history.tasks
         return {
             "task.succeeded": sum(task.has_succeeded for task in tasks),
             "task.repeated": sum(sum(not run.has_raised for run in task.runs) > 1 for task in tasks),
@@ -151,8 +151,8 @@ class TaskWork(Workload):
 
     def submit(self, task: Task) -> Task:
         """Submits a call at its node."""
-        task.number, task.sent_ns = len(self.book.tasks), self._scheduler.now_ns
-        self.book.tasks.append(task)
+        task.number, task.sent_ns = len(self.task_history.tasks), self._scheduler.now_ns
+        self.task_history.tasks.append(task)
         self._trace.note("task", task.node, task.number, task.target, task.delay_ms)
 
         def send(caller: _Caller, number: int) -> None:
@@ -192,7 +192,7 @@ class TaskWork(Workload):
         task.outcome, task.answered_ns = outcome, self._scheduler.now_ns
         self._trace.note("task_answer", task.node, task.number, outcome)
         if self._mesh.clock_lead_ms() > TIMEOUT_MS:
-            self._put_off.add(task.number)
+            self._postponed.add(task.number)
         if outcome is Outcome.OK and task.cancel_ms is not None:
             node = self._rng.choice(self._mesh.names)
             self._scheduler.after(task.cancel_ms * MILLISECOND_NS, partial(self._cancel_unless_stopped, task, node))
@@ -233,45 +233,45 @@ class TaskWork(Workload):
     # --- what the nodes hold
 
     def _sample(self) -> None:
-        book, now_ns = self.book, self._scheduler.now_ns
+        task_history, now_ns = self.task_history, self._scheduler.now_ns
         span = now_ns - SAMPLE_NS, now_ns + SAMPLE_NS
         ready = {name: node for name, node in self._mesh.nodes.items() if node.is_ready}
         for name in self._mesh.names:
             node = ready.get(name)
             if node is None:
-                book.failed.add(name, *span)
+                task_history.failed.add(name, *span)
                 continue
             lease, runtime = node.replica.lease, node.engine.runtime
             others = [other for other in ready.values() if other is not node]
             # A program that only reads a subscription is connected as a host too, but runs none of these actors.
             if not runtime.instances.hosts.has_host(actors.address_of(actors.TALLY)):
-                book.hostless.add(name, *span)
+                task_history.hostless.add(name, *span)
             if node.replica.is_read_only or self._is_stalled(name):
-                book.failed.add(name, *span)
+                task_history.failed.add(name, *span)
             elif node.engine.hosts or name in self._hosts:
                 is_dead = any(name not in other.known_to_offer() for other in others if _is_current(other))
                 if is_dead or not node.engine.hosts or not _is_current(node):
-                    book.failed.add(name, *span)
+                    task_history.failed.add(name, *span)
             if not all(runtime.reaches(other.name) for other in others):
-                book.unlinked.add(name, *span)
+                task_history.unlinked.add(name, *span)
             if len(lease.voters) > 1:
-                book.voters_min = min(book.voters_min, len(lease.voters))
+                task_history.voters_min = min(task_history.voters_min, len(lease.voters))
             if len(lease.voters) > 2 and 1 + sum(map(runtime.reaches, lease.voters)) < lease.majority:
                 # Isolation is evidence against a node, so it must not extend to the next sample like the excuses above.
-                book.isolated.add(name, now_ns - SAMPLE_NS, now_ns)
+                task_history.isolated.add(name, now_ns - SAMPLE_NS, now_ns)
         self._scheduler.after(SAMPLE_NS, self._sample)
 
     def _is_stalled(self, name: str) -> bool:
         now_ns = self._scheduler.now_ns
-        return any(node == name and begin <= now_ns <= end for node, begin, end in self._history.held_up[-16:])
+        return any(node == name and begin <= now_ns <= end for node, begin, end in self._history.stalled_spans[-16:])
 
     def _owed(self) -> TaskHistory:
-        for number in self._put_off:
-            task = self.book.tasks[number]
+        for number in self._postponed:
+            task = self.task_history.tasks[number]
             # A delayed call that had an attempt before the clocks were corrected must wait for its due time again.
             if task.outcome is Outcome.OK and (task.delay_ms or not task.runs):
                 task.outcome = Outcome.UNKNOWN
-        return self.book
+        return self.task_history
 
     def _finals(self) -> Finals:
         nodes = [node for node in self._mesh.nodes.values() if node.is_ready]

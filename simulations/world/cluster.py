@@ -246,7 +246,7 @@ class Cluster:
         if machine.damage == "backup_restored":
             self.history.restored.append(Restored(name, machine.backed_up_ns, applied_of(node.replica, SYSTEM)))
         machine.damage = ""
-        machine.disk.slow = partial(self._held_up, name)
+        machine.disk.slow = partial(self._record_stall, name)
         self.nodes[name] = node
         self.nodes = {name: self.nodes[name] for name in self._machines if name in self.nodes}
         node.start()
@@ -272,7 +272,7 @@ class Cluster:
         if node is None or node.loop.is_stopped:
             return False
         node.loop.stop_for(duration_ns)
-        self._held_up(name, duration_ns)
+        self._record_stall(name, duration_ns)
         return True
 
     def slow_down(self, name: str, lag_ns: int, duration_ns: int) -> bool:
@@ -282,7 +282,7 @@ class Cluster:
             return False
         node.loop.lag_ns = lag_ns
         self.scheduler.after(duration_ns, partial(setattr, node.loop, "lag_ns", 0))
-        self._held_up(name, duration_ns)
+        self._record_stall(name, duration_ns)
         return True
 
     # --- faults of machines
@@ -401,13 +401,13 @@ class Cluster:
         left = None if missed else self.leave(rng)
         return None if left is None else ("node_left", left)
 
-    def calm(self) -> None:
+    def stop_faults(self) -> None:
         """Ends the random network and disk faults, and corrects the clocks."""
         self.network.shape = PathShape()
         self.links.shape = PathShape()
         self.payload_loss = None
         if self.hostile is not None:
-            self.hostile.calm()
+            self.hostile.stop_faults()
         for machine in self._machines.values():
             machine.disk.shape = DiskShape()
             machine.disk.is_full = False
@@ -444,9 +444,9 @@ class Cluster:
         self._lost_disks.add(name)
         self._machines[name].wipe()
 
-    def _held_up(self, name: str, duration_ns: int) -> None:
+    def _record_stall(self, name: str, duration_ns: int) -> None:
         self.trace.remark("lasts", name, "held up", duration_ns)
-        self.history.held_up.append((name, self.scheduler.now_ns, self.scheduler.now_ns + duration_ns))
+        self.history.stalled_spans.append((name, self.scheduler.now_ns, self.scheduler.now_ns + duration_ns))
 
     def _back_up(self) -> None:
         """Backs up all data directories periodically."""

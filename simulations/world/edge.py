@@ -135,15 +135,15 @@ class Edge:
     async def _delete(self, call: Call, context: EdgeContext) -> None:
         level, options = level_to_proto(call.level)
         request = state_pb2.DeleteStateRequest(key=_name(call.key), level=level, level_options=options)
-        asked = call.operations
+        requested = call.operations
         try:
             call.token = (await self.servicer.Delete(request, context)).token
         finally:
-            call.operations = asked  # check the meaning of a deletion, not the node's implementation
+            call.operations = requested  # check the meaning of a deletion, not the node's implementation
 
     async def _remove(self, call: Call, context: EdgeContext) -> None:
         """Deletes the actor and all its stored data."""
-        asked, visible = call.operations, seen_by(self._replica, call.key)
+        requested, visible = call.operations, seen_by(self._replica, call.key)
         request = actors_pb2.DeleteActorsRequest(actors=[actor_pb2.ActorId(system=call.key.system, name=call.key.key)])
         try:
             await self.actors.Delete(request, context)
@@ -151,7 +151,7 @@ class Edge:
             if not call.ran_on and self._replica.recorder is not None:
                 self._replica.recorder.found_nothing(call, visible)
         finally:
-            call.operations = asked
+            call.operations = requested
 
     async def _get(self, call: Call, context: EdgeContext) -> None:
         level, options = level_to_proto(call.level)

@@ -26,16 +26,16 @@ class Hostile:
         self._plan = plan
         self._rng = rng
         self._counts = counts
-        self._is_calm = False
+        self._are_faults_stopped = False
         self._old: dict[str, deque[tuple[str, Channel, bytes]]] = {}
 
-    def calm(self) -> None:
+    def stop_faults(self) -> None:
         """Stops the injection."""
-        self._is_calm = True
+        self._are_faults_stopped = True
 
     def passed(self, name: str, peer: str, channel: Channel, payload: bytes, receive: Receive) -> None:
         """Called after a node received a message. May inject further messages."""
-        if self._is_calm or channel not in (Channel.REPLICATION, Channel.REPAIR):
+        if self._are_faults_stopped or channel not in (Channel.REPLICATION, Channel.REPAIR):
             return
         rng, plan = self._rng, self._plan
         old = self._old.setdefault(name, deque(maxlen=REMEMBERED))

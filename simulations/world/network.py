@@ -72,7 +72,7 @@ class Network:
         for path in paths:
             self._cuts[path] += 1
             if self._cuts[path] == 1:
-                self._tell(path, is_open=False)
+                self._notify(path, is_open=False)
 
     def heal(self, paths: Iterable[Path]) -> None:
         """Removes one block from each path."""
@@ -80,7 +80,7 @@ class Network:
             self._cuts[path] -= 1
             if self._cuts[path] <= 0:
                 del self._cuts[path]
-                self._tell(path, is_open=True)
+                self._notify(path, is_open=True)
 
     def delay_ns(self, shape: PathShape) -> int:
         """Draws a packet's latency, without reordering."""
@@ -157,7 +157,7 @@ class Network:
         if receiver is not None:
             receiver(data, source)
 
-    def _tell(self, path: Path, *, is_open: bool) -> None:
+    def _notify(self, path: Path, *, is_open: bool) -> None:
         self._trace.remark("open" if is_open else "cut", *path)
         for watcher in self._watchers:
             watcher(path, is_open)

@@ -211,7 +211,7 @@ class SimulatedNode:
         """Returns the voters of all systems, which the warning about absent voters considers."""
         return frozenset(self._voters.everyone())
 
-    def go_on_without(self, name: str) -> None:
+    def remove_voter(self, name: str) -> None:
         """Removes another node from the voter lists by force, without a majority."""
         self.loop.call_soon(self._voters.remove, name)
 

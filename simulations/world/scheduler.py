@@ -49,7 +49,9 @@ class Scheduler:
             self._late = self._late + 1 if self._late_ns == now_ns else 1
             self._late_ns = now_ns
             if self._late > LATE_MAX:
-                raise TimeStandsStillError(f"{LATE_MAX} wishes for a time that has passed, at {now_ns / SECOND_NS} s")
+                raise TimeStandsStillError(
+                    f"{LATE_MAX} callbacks were scheduled in the past, at {now_ns / SECOND_NS} s"
+                )
         heappush(self._heap, (time_ns, sequence, action))
 
     def after(self, delay_ns: int, action: Action) -> None:

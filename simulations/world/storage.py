@@ -46,7 +46,7 @@ class SimulatedDisk:
     is_locked: bool = False
     is_full: bool = False
     slow: Callable[[int], None] | None = None
-    _rotten: bytes | None = None
+    _corrupted: bytes | None = None
 
     def sync_ns(self) -> int:
         """How long the next transaction takes."""
@@ -73,7 +73,7 @@ class SimulatedDisk:
         """Replaces the contents with a copy of another disk, including any corruption."""
         self.image = StoreImage(dict(other.image.state), list(other.image.log))
         self.meta = other.meta
-        self._rotten = other._rotten
+        self._corrupted = other._corrupted
 
     def flip_bit(self) -> bool:
         """Flips one bit of one row, which invalidates its checksum. Returns False if there are no rows."""
@@ -83,10 +83,10 @@ class SimulatedDisk:
         number = self.rng.randrange(len(rows))
         if number < len(self.image.state):
             key = rows[number]
-            self._rotten = self.image.state[key] = _flipped(self.image.state[key], self.rng)
+            self._corrupted = self.image.state[key] = _flipped(self.image.state[key], self.rng)
         else:
             index = number - len(self.image.state)
-            self._rotten = self.image.log[index] = _flipped(self.image.log[index], self.rng)
+            self._corrupted = self.image.log[index] = _flipped(self.image.log[index], self.rng)
         return True
 
     def check(self) -> None:
@@ -95,7 +95,9 @@ class SimulatedDisk:
         Raises:
             CorruptRecord: a row does not match its checksum.
         """
-        if self._rotten is not None and (self._rotten in self.image.log or self._rotten in self.image.state.values()):
+        if self._corrupted is not None and (
+            self._corrupted in self.image.log or self._corrupted in self.image.state.values()
+        ):
             raise CorruptRecord("a row's checksum is wrong; restore a backup")
 
 

@@ -33,7 +33,7 @@ class Workload:
     def close(self) -> None:
         """Kills the workload's own processes."""
 
-    def unwell(self) -> list[str]:
+    def pending_problems(self) -> list[str]:
         """Returns the reasons why the mesh has not recovered yet. Called only while all nodes are running."""
         return []
 
@@ -45,9 +45,9 @@ class Workload:
         """Returns the work that is still outstanding after the mesh has been healthy for a while."""
         return []
 
-    def verdict(self, *, was_peaceful: bool) -> list[str]:
+    def verdict(self, *, was_fault_free: bool) -> list[str]:
         """Returns a message for each violated guarantee."""
-        del was_peaceful
+        del was_fault_free
         return []
 
     def counted(self) -> Mapping[str, int]:

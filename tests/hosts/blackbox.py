@@ -113,7 +113,7 @@ class RealMesh:
             return await client.send(*name, parent=actor.parent, timeout=call.timeout_s, delay=call.delay_s)
         return await client.invoke(*name, parent=actor.parent, timeout=call.timeout_s, operation_id=call.operation_id)
 
-    def told(self, request: Request) -> None:
+    def on_completed(self, request: Request) -> None:
         """Does nothing, because only the simulator observes call outcomes."""
 
 
@@ -163,11 +163,11 @@ class Callers:
         ahead_ns = time.time_ns() - time.monotonic_ns()
         with path.open("w") as lines:
             for request in self.record.requests:
-                told = asdict(request)
+                fields = asdict(request)
                 for name in ("began", "ended"):
-                    at = datetime.fromtimestamp((told.pop(f"{name}_ns") + ahead_ns) / 1e9, tz=UTC)
-                    told[name] = at.isoformat(timespec="milliseconds")
-                lines.write(json.dumps(told) + "\n")
+                    at = datetime.fromtimestamp((fields.pop(f"{name}_ns") + ahead_ns) / 1e9, tz=UTC)
+                    fields[name] = at.isoformat(timespec="milliseconds")
+                lines.write(json.dumps(fields) + "\n")
 
     def stop(self) -> None:
         """Signals that the faults have ended."""

@@ -25,7 +25,7 @@ def test_actor_guarantees_hold(seed: int) -> None:
 @pytest.mark.parametrize("seed", [1, 2])
 def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
     plan = with_actors(RunPlan(seed=seed, nodes=4, faulty_ns=20_000_000_000), ActorPlan(later=0.5))
-    assert plan.is_peaceful
+    assert plan.is_fault_free
     result = execute(plan)
     assert [] == result.failures
     assert 0 == result.reports["actor.made_twice"]
@@ -33,7 +33,7 @@ def test_without_any_fault_each_delayed_call_is_made_once(seed: int) -> None:
 
 def test_every_schedule_occurrence_runs_without_faults() -> None:
     """This also holds if another node was promised a higher ballot and never writes under it."""
-    plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(asking=0.5))
+    plan = with_actors(RunPlan(seed=1, nodes=4, faulty_ns=20_000_000_000), ActorPlan(outbox_share=0.5))
     result = execute(plan)
     assert [] == result.failures
     assert 19 == result.reports["actor.ticks"]
@@ -48,13 +48,13 @@ def test_claims_are_recorded_if_methods_of_cores_cannot_be_replaced(monkeypatch:
         object.__setattr__(self, name, value)
 
     monkeypatch.setattr(CronSchedules, "__setattr__", set_unless_method)
-    plan = with_actors(RunPlan(seed=1, nodes=1, faulty_ns=4_000_000_000), ActorPlan(asking=0.5, clients=1))
+    plan = with_actors(RunPlan(seed=1, nodes=1, faulty_ns=4_000_000_000), ActorPlan(outbox_share=0.5, clients=1))
     assert execute(plan).reports["actor.ticks"] > 0
 
 
 def test_all_workloads_run_together_without_faults() -> None:
     # Drawn plans combine only some of them, so a clash of actor names or of recorded events could go unnoticed.
-    plan = with_actors(RunPlan(seed=1, nodes=3, faulty_ns=6_000_000_000), ActorPlan(asking=0.5, follows=True))
+    plan = with_actors(RunPlan(seed=1, nodes=3, faulty_ns=6_000_000_000), ActorPlan(outbox_share=0.5, follows=True))
     messages = MessagePlan(parts=("listeners", "outbox", "schedules", "subscriptions"))
     blackbox = BlackBoxPlan(promises=chosen(""), clients=1)
     plan = replace(plan, tasks=TaskPlan(), flows=FlowPlan(), jobs=JobPlan(), messages=messages, blackbox=blackbox)

@@ -12,7 +12,7 @@ from simulations.world.scheduler import SECOND_NS
 def test_caller_guarantees_hold_without_faults(seed: int) -> None:
     promises = tuple(promise.name for promise in PROMISES if promise.clients is Clients.ACTORS)
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=10 * SECOND_NS, blackbox=BlackBoxPlan(promises=promises))
-    assert plan.is_peaceful
+    assert plan.is_fault_free
     result = execute(plan)
     assert [] == result.failures
     assert result.reports["blackbox.requests"] > 30

@@ -11,7 +11,7 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 def test_workflows_finish_and_clients_receive_them_without_faults(seed: int) -> None:
     flows = FlowPlan(clients=3, think_ns_mean=100 * MILLISECOND_NS, rings=0.05)
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=10 * SECOND_NS, flows=flows)
-    assert plan.is_peaceful
+    assert plan.is_fault_free
     result = execute(plan)
     assert [] == result.failures
     assert result.reports["flow.steps"] > result.reports["flow.errands"] > 0
@@ -21,7 +21,7 @@ def test_workflows_finish_and_clients_receive_them_without_faults(seed: int) -> 
 def test_without_any_fault_each_subscriber_takes_each_durable_message_once() -> None:
     messages = MessagePlan(clients=3, think_ns_mean=100 * MILLISECOND_NS)
     plan = RunPlan(seed=1, nodes=4, faulty_ns=10 * SECOND_NS, messages=messages)
-    assert plan.is_peaceful
+    assert plan.is_fault_free
     result = execute(plan)
     assert [] == result.failures
     # Each message is received by its publisher and two subscribers. One may be rejected before its node knows its

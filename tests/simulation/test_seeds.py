@@ -28,7 +28,7 @@ def test_guarantees_hold_for_fixed_seeds(seed: int) -> None:
 def test_run_without_any_fault_has_nothing_to_report(seed: int) -> None:
     drawn = plan_of(seed, RunOptions(seconds=SECONDS))
     plan = RunPlan(seed=seed, nodes=4, faulty_ns=drawn.faulty_ns, workload=replace(drawn.workload, overload_clients=0))
-    assert plan.is_peaceful
+    assert plan.is_fault_free
     assert [] == execute(plan).failures
 
 

@@ -63,7 +63,7 @@ def test_marker_that_no_seed_reaches_fails_a_range_that_has_to_reach_all(monkeyp
     del reached["index trimmed"]
     code, _, err = invoke("--seeds", "1:1", "--require-all")
     assert 1 == code
-    assert "no seed reached or met: index trimmed" in err
+    assert "no seed covered: index trimmed" in err
     assert 0 == invoke("--seeds", "1:1")[0]
     reached["index trimmed"] = 1
     del faults["crash_all"]

@@ -255,9 +255,9 @@ def test_state_is_answered_soon_unless_its_node_is_held_up() -> None:
     slow.completed_ns = 5_000_000_000
     history = History([slow])
     assert checkers.progress(history, [])
-    history.held_up = [("n1", 0, 4_500_000_000)]
+    history.stalled_spans = [("n1", 0, 4_500_000_000)]
     assert [] == checkers.progress(history, [])
-    history.held_up = [("n2", 0, 4_500_000_000)]
+    history.stalled_spans = [("n2", 0, 4_500_000_000)]
     assert checkers.progress(history, [])
 
 
@@ -289,9 +289,9 @@ def test_run_without_faults_has_no_suspicion_and_no_unknown_outcome() -> None:
     fine = call(UP, increment(1), dot=(A, 1))
     own = call(UP, increment(1), outcome=Outcome.FAILED)
     own.reason = "HANDLER_ERROR: drawn"
-    assert [] == checkers.unexpected_in_peace(History([fine, own]), {"member.joined": 2, "alarm.entry_large": 13})
-    assert checkers.unexpected_in_peace(History([fine]), {"member.suspected": 1})
-    assert checkers.unexpected_in_peace(History([call(UP, increment(1), outcome=Outcome.UNKNOWN)]), {})
+    assert [] == checkers.unexpected_without_faults(History([fine, own]), {"member.joined": 2, "alarm.entry_large": 13})
+    assert checkers.unexpected_without_faults(History([fine]), {"member.suspected": 1})
+    assert checkers.unexpected_without_faults(History([call(UP, increment(1), outcome=Outcome.UNKNOWN)]), {})
 
 
 EXPIRING = EntryKey("shop", "expiring-0", "ORSet")

@@ -2,10 +2,10 @@
 
 from gossip.outputs import MemberChange
 from simulations.checks.membership import (
-    answers_come_from_the_living,
+    acks_come_from_running_nodes,
     check_members,
-    death_follows_doubt,
-    life_is_newer,
+    death_follows_suspicion,
+    refutation_is_newer,
 )
 from simulations.clients.history import Conclusion, History, ProbeAnswer
 
@@ -29,25 +29,25 @@ def test_death_at_a_suspected_incarnation_is_accepted() -> None:
 
 def test_death_after_a_refutation_that_nobody_doubts_is_refused() -> None:
     history = concluded(("n1", SUSPECTED, 4, 4), ("n1", REFUTED, 5, 4), ("n1", DIED, 5, 5))
-    assert ["n1 took n9 for dead at incarnation 5, which nobody doubted"] == death_follows_doubt(history)
+    assert ["n1 declared n9 dead at unsuspected incarnation 5"] == death_follows_suspicion(history)
     again = concluded(("n1", SUSPECTED, 4, 4), ("n1", REFUTED, 5, 4), ("n2", SUSPECTED, 5, 5), ("n1", DIED, 5, 5))
-    assert [] == death_follows_doubt(again)
+    assert [] == death_follows_suspicion(again)
 
 
 def test_alive_needs_a_higher_incarnation_than_the_suspicion() -> None:
-    assert [] == life_is_newer(concluded(("n1", JOINED, 0, None), ("n1", REFUTED, 5, 4), ("n1", JOINED, 6, 5)))
-    assert 1 == len(life_is_newer(concluded(("n1", REFUTED, 4, 4))))
-    assert 1 == len(life_is_newer(concluded(("n1", JOINED, 4, 4))))
+    assert [] == refutation_is_newer(concluded(("n1", JOINED, 0, None), ("n1", REFUTED, 5, 4), ("n1", JOINED, 6, 5)))
+    assert 1 == len(refutation_is_newer(concluded(("n1", REFUTED, 4, 4))))
+    assert 1 == len(refutation_is_newer(concluded(("n1", JOINED, 4, 4))))
 
 
 def test_probe_is_answered_by_who_ran_in_its_round() -> None:
     history = History(answers=[ProbeAnswer("n1", "n2", took_ns=50, ended_ns=150)])
     history.started("n2", 0)
-    assert [] == answers_come_from_the_living(history)
+    assert [] == acks_come_from_running_nodes(history)
     history.ended("n2", 110)
-    assert [] == answers_come_from_the_living(history)
+    assert [] == acks_come_from_running_nodes(history)
     history.started("n2", 160)
-    assert [] == answers_come_from_the_living(history)
+    assert [] == acks_come_from_running_nodes(history)
 
 
 def test_answer_of_a_process_that_was_down_throughout_is_refused() -> None:
@@ -55,11 +55,11 @@ def test_answer_of_a_process_that_was_down_throughout_is_refused() -> None:
     history.started("n2", 0)
     history.ended("n2", 80)
     history.started("n2", 160)
-    assert 1 == len(answers_come_from_the_living(history))
+    assert 1 == len(acks_come_from_running_nodes(history))
 
 
 def test_clock_that_runs_fast_makes_a_round_no_longer_than_it_was() -> None:
     history = History(answers=[ProbeAnswer("n1", "n2", took_ns=80, ended_ns=180)])
     history.started("n2", 0)
     history.ended("n2", 95)
-    assert [] == answers_come_from_the_living(history)
+    assert [] == acks_come_from_running_nodes(history)

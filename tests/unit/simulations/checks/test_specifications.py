@@ -11,7 +11,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.crdts.state import State
 from crdtmesh.replication.outputs import EntryKey, EventRun
-from simulations.checks.deeds import deeds_of
+from simulations.checks.operations import operations_of
 from simulations.checks.specifications import SPECIFICATIONS
 from simulations.clients.history import Call
 from simulations.clients.mixes import LOOKALIKES, MIXES, Drawing
@@ -19,7 +19,7 @@ from simulations.clients.mixes import LOOKALIKES, MIXES, Drawing
 A, B, C, D = (name * 16 for name in (b"a", b"b", b"c", b"d"))
 
 
-def deed(replica: bytes, number: int, *operations: tuple[object, ...], sees: Mapping[bytes, int] | None = None) -> Call:
+def op(replica: bytes, number: int, *operations: tuple[object, ...], sees: Mapping[bytes, int] | None = None) -> Call:
     return Call(
         number=0,
         client=0,
@@ -34,7 +34,7 @@ def deed(replica: bytes, number: int, *operations: tuple[object, ...], sees: Map
 
 
 def problem(name: str, value: PlainValue, *calls: Call, lost: Sequence[Call] = ()) -> str:
-    return SPECIFICATIONS[name](deeds_of(calls, lambda call: call not in lost), value)
+    return SPECIFICATIONS[name](operations_of(calls, lambda call: call not in lost), value)
 
 
 def test_every_registered_type_has_a_workload_and_a_specification() -> None:
@@ -53,57 +53,57 @@ def test_specification_matches_the_type_for_a_single_writer(name: str) -> None:
             continue  # without rights, the operation is rejected
         if state.apply(operation, now_ms=step) is None:
             continue
-        call = deed(A, number, (operation.name, *operation.arguments), sees={A: number - 1} if number > 1 else {})
+        call = op(A, number, (operation.name, *operation.arguments), sees={A: number - 1} if number > 1 else {})
         calls.append(call)
         number += 1
         assert problem(name, state.value, *calls) == ""
 
 
 def test_reset_of_a_running_sum_spares_what_it_has_not_seen() -> None:
-    first, reset = deed(A, 1, ("increment", 5)), deed(B, 1, ("reset",), sees={A: 1})
-    second = deed(A, 2, ("increment", 2), sees={A: 1})
+    first, reset = op(A, 1, ("increment", 5)), op(B, 1, ("reset",), sees={A: 1})
+    second = op(A, 2, ("increment", 2), sees={A: 1})
     assert problem("PNCounter", 7, first, reset, second) == ""
-    after = deed(A, 2, ("increment", 2), sees={A: 1, B: 1})
+    after = op(A, 2, ("increment", 2), sees={A: 1, B: 1})
     assert problem("PNCounter", 2, first, reset, after) == ""
     assert problem("PNCounter", 7, first, reset, after)
 
 
 def test_reset_spares_a_sum_that_was_gone_already_when_it_was_made() -> None:
-    first, reset = deed(A, 1, ("increment", 6)), deed(B, 1, ("reset",), sees={A: 1})
-    again = deed(C, 1, ("reset",), sees={A: 1, B: 1})
+    first, reset = op(A, 1, ("increment", 6)), op(B, 1, ("reset",), sees={A: 1})
+    again = op(C, 1, ("reset",), sees={A: 1, B: 1})
     # The second reset precedes the first, so it removed nothing from this replica, whose sum still applies.
-    moved = deed(A, 2, ("decrement", 8), sees={A: 1, C: 1})
+    moved = op(A, 2, ("decrement", 8), sees={A: 1, C: 1})
     assert problem("PNCounter", -2, first, reset, again, moved) == ""
     assert problem("PNCounter", -8, first, reset, again, moved)
-    informed = deed(A, 2, ("decrement", 8), sees={A: 1, B: 1, C: 1})
+    informed = op(A, 2, ("decrement", 8), sees={A: 1, B: 1, C: 1})
     assert problem("PNCounter", -8, first, reset, again, informed) == ""
 
 
 def test_element_is_back_when_what_removed_it_is_lost_though_others_had_seen_that() -> None:
-    first, removal = deed(A, 1, ("add", "x")), deed(B, 1, ("remove", "x"), sees={A: 1})
-    second = deed(C, 1, ("add", "x"), sees={A: 1, B: 1})
-    last = deed(D, 1, ("remove", "x"), sees={A: 1, B: 1, C: 1})
+    first, removal = op(A, 1, ("add", "x")), op(B, 1, ("remove", "x"), sees={A: 1})
+    second = op(C, 1, ("add", "x"), sees={A: 1, B: 1})
+    last = op(D, 1, ("remove", "x"), sees={A: 1, B: 1, C: 1})
     calls = first, removal, second, last
     assert problem("ORSet", (), *calls) == "" != problem("ORSet", ("x",), *calls)
     assert problem("ORSet", ("x",), *calls, lost=[removal]) == "" != problem("ORSet", (), *calls, lost=[removal])
 
 
 def test_acknowledged_removal_without_an_event_keeps_away_all_that_it_saw() -> None:
-    first, removal = deed(A, 1, ("add", "x")), deed(B, 1, ("remove", "x"), sees={A: 1})
-    found_nothing = deed(C, 1, ("remove", "x"), sees={A: 1, B: 1})
+    first, removal = op(A, 1, ("add", "x")), op(B, 1, ("remove", "x"), sees={A: 1})
+    found_nothing = op(C, 1, ("remove", "x"), sees={A: 1, B: 1})
     found_nothing.event = None
     assert problem("ORSet", (), first, removal, found_nothing, lost=[removal]) == ""
     assert problem("ORSet", ("x",), first, removal, found_nothing, lost=[removal])
 
 
 def test_removals_win_in_one_set_and_additions_in_the_other() -> None:
-    calls = deed(A, 1, ("add", "x")), deed(B, 1, ("remove", "x"))
+    calls = op(A, 1, ("add", "x")), op(B, 1, ("remove", "x"))
     assert problem("ORSet", ("x",), *calls) == "" != problem("ORSet", (), *calls)
     assert problem("RWSet", (), *calls) == "" != problem("RWSet", ("x",), *calls)
 
 
 def test_first_writer_keeps_its_register_and_the_last_one_gets_the_other() -> None:
-    calls = deed(A, 1, ("set", "x")), deed(B, 1, ("set", "y"), sees={A: 1})
+    calls = op(A, 1, ("set", "x")), op(B, 1, ("set", "y"), sees={A: 1})
     assert problem("FWWRegister", "x", *calls) == "" != problem("FWWRegister", "y", *calls)
     assert problem("LWWRegister", "y", *calls) == "" != problem("LWWRegister", "x", *calls)
     assert problem("MVRegister", ("y",), *calls) == "" != problem("MVRegister", ("x", "y"), *calls)
@@ -111,9 +111,9 @@ def test_first_writer_keeps_its_register_and_the_last_one_gets_the_other() -> No
 
 def test_removed_key_loses_what_the_removal_saw_and_no_more() -> None:
     calls = (
-        deed(A, 1, ("update", "k", "PNCounter", "increment", 5)),
-        deed(B, 1, ("remove", "k"), sees={A: 1}),
-        deed(A, 2, ("update", "k", "ORSet", "add", "x"), sees={A: 1}),
+        op(A, 1, ("update", "k", "PNCounter", "increment", 5)),
+        op(B, 1, ("remove", "k"), sees={A: 1}),
+        op(A, 2, ("update", "k", "ORSet", "add", "x"), sees={A: 1}),
     )
     assert problem("ORMap", {"k": {"ORSet": ("x",)}}, *calls) == ""
     assert problem("ORMap", {"k": {"ORSet": ("x",), "PNCounter": 5}}, *calls)

@@ -187,8 +187,8 @@ def test_element_is_gone_a_second_after_its_time() -> None:
     assert [] == state.expiry_in_time(History([added(), added(ttl_ms=5_000), late]), [])
     assert [] == state.expiry_in_time(History([added(), late], clocks_erred=True), [])
     late = look(("x",), at=SECOND_NS, wall_ms=12_001)
-    held_up = History([added(), late], held_up=[("n1", 0, SECOND_NS)])
-    assert [] == state.expiry_in_time(held_up, [])
+    stalled_spans = History([added(), late], stalled_spans=[("n1", 0, SECOND_NS)])
+    assert [] == state.expiry_in_time(stalled_spans, [])
 
 
 def test_element_that_is_gone_stays_away_from_its_node() -> None:

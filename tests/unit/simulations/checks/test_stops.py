@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from crdtmesh.replication.outputs import EntryKey
-from simulations.checks.stops import check_in_peace, stops_answered
+from simulations.checks.stops import check_fault_free, stops_answered
 from simulations.clients.history import Call, History, Outcome, Route, StopRecord
 from simulations.world.scheduler import SECOND_NS
 
@@ -23,17 +23,17 @@ CALL = Call(
 
 def test_a_stop_waits_for_the_calls_before_it() -> None:
     stop = StopRecord(node="n1", actor="cart", invoked_ns=2, completed_ns=SECOND_NS, outcome=Outcome.OK)
-    assert [] == check_in_peace(History(calls=[CALL], stops=[stop]))
+    assert [] == check_fault_free(History(calls=[CALL], stops=[stop]))
     early = replace(stop, completed_ns=3)
-    assert 1 == len(check_in_peace(History(calls=[CALL], stops=[early])))
-    assert [] == check_in_peace(History(calls=[replace(CALL, invoked_ns=3)], stops=[early]))
+    assert 1 == len(check_fault_free(History(calls=[CALL], stops=[early])))
+    assert [] == check_fault_free(History(calls=[replace(CALL, invoked_ns=3)], stops=[early]))
 
 
 def test_call_overtaken_by_later_calls_is_reported_as_lost() -> None:
     late = replace(CALL, outcome=Outcome.FAILED, reason="TIMEOUT: too late")
     later = replace(CALL, number=1, invoked_ns=5, completed_ns=9)
-    assert 1 == len(check_in_peace(History(calls=[late, later])))
-    assert [] == check_in_peace(History(calls=[late, replace(later, completed_ns=2 * SECOND_NS)]))
+    assert 1 == len(check_fault_free(History(calls=[late, later])))
+    assert [] == check_fault_free(History(calls=[late, replace(later, completed_ns=2 * SECOND_NS)]))
 
 
 def test_a_stop_is_answered_unless_its_node_is_gone() -> None:

@@ -27,25 +27,25 @@ def key(type_name: str = "LWWRegister") -> EntryKey:
 def test_snapshot_and_changes_make_the_state() -> None:
     model = shown(event("present", value="a"))
     assert not model.take(event("changed", value="b", old_value="a"))
-    assert [] == model.unlike({key(): "b"})
-    assert model.unlike({key(): "a"})
+    assert [] == model.differences({key(): "b"})
+    assert model.differences({key(): "a"})
     assert not model.take(event("deleted", old_value="b"))
-    assert [] == model.unlike({})
+    assert [] == model.differences({})
 
 
 def test_sets_change_by_elements_that_python_takes_for_one() -> None:
     model = shown(event("present", type_name="ORSet", value=(1, "x")))
     change = SetChange(added=(True,), removed=(1,))
     assert not model.take(event("changed", type_name="ORSet", change=change))
-    assert [] == model.unlike({key("ORSet"): ("x", True)})
-    assert model.unlike({key("ORSet"): ("x", 1)})
+    assert [] == model.differences({key("ORSet"): ("x", True)})
+    assert model.differences({key("ORSet"): ("x", 1)})
 
 
 def test_maps_change_by_keys() -> None:
     model = shown(event("present", type_name="LWWMap", value={"a": 1, "b": 2}))
     change = MapChange(added={"c": 3}, removed={"a": 1}, changed={"b": (2, 4)})
     assert not model.take(event("changed", type_name="LWWMap", change=change))
-    assert [] == model.unlike({key("LWWMap"): {"b": 4, "c": 3}})
+    assert [] == model.differences({key("LWWMap"): {"b": 4, "c": 3}})
 
 
 def test_new_snapshot_forgets_what_was_shown() -> None:
@@ -54,7 +54,7 @@ def test_new_snapshot_forgets_what_was_shown() -> None:
     assert not model.is_complete
     assert not model.take(event("absent"))
     assert not model.take(event("complete"))
-    assert [] == model.unlike({})
+    assert [] == model.differences({})
 
 
 @pytest.mark.parametrize(

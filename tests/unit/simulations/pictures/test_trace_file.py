@@ -65,7 +65,7 @@ def test_what_is_written_is_read_again(tmp_path: Path) -> None:
 def test_file_that_is_no_trace_is_refused(tmp_path: Path, text: str) -> None:
     path = tmp_path / "x"
     path.write_text(text)
-    with pytest.raises(TraceFileError, match="no trace"):
+    with pytest.raises(TraceFileError, match="not a trace"):
         read(path)
 
 

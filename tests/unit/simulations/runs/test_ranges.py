@@ -9,7 +9,7 @@ from simulations.runs.ranges import RangeOptions, run_range
 from simulations.runs.report import Report
 from simulations.runs.results import Origin, ResultFile
 from simulations.runs.run import RunOptions, RunResult
-from simulations.runs.workers import Orders
+from simulations.runs.workers import WorkerOptions
 
 OPTIONS = RunOptions()
 
@@ -31,9 +31,9 @@ class Hand:
             yield RunResult(seed=seed, failures=["convergence: no"] if seed in self._failing else [])
 
     def run(
-        self, how: RangeOptions, kept: ResultFile | None = None, seeds: range = range(1, 10)
+        self, how: RangeOptions, result_file: ResultFile | None = None, seeds: range = range(1, 10)
     ) -> tuple[Report, bool]:
-        return run_range(seeds, OPTIONS, how, runner=self.runner, kept=kept, clock_s=lambda: self.now_s)
+        return run_range(seeds, OPTIONS, how, runner=self.runner, result_file=result_file, clock_s=lambda: self.now_s)
 
 
 def test_whole_range_is_run() -> None:
@@ -80,7 +80,7 @@ def test_progress_without_a_terminal_is_a_line_now_and_then(capsys: pytest.Captu
 
 def test_failure_names_its_trace_when_there_is_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "seed-3.jsonl").touch()
-    Hand(3, 4).run(RangeOptions(jobs=1, orders=Orders(traces=tmp_path)))
+    Hand(3, 4).run(RangeOptions(jobs=1, worker_options=WorkerOptions(traces=tmp_path)))
     err = capsys.readouterr().err
     assert f"python -m simulations show {tmp_path / 'seed-3.jsonl'}" in err
     assert "seed-4.jsonl" not in err

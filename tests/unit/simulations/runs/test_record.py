@@ -75,7 +75,7 @@ def test_record_of_a_part_or_of_code_that_is_not_committed_is_refused() -> None:
     with pytest.raises(Incomplete, match="1 of 4 seeds"):
         record_of(SEEDS, ORIGIN, report)
     dirty = Origin(commit="c", sources="5", is_clean=False, options=RunOptions())
-    with pytest.raises(Incomplete, match="not what is committed"):
+    with pytest.raises(Incomplete, match="uncommitted code"):
         record_of(range(1, 2), dirty, report)
 
 

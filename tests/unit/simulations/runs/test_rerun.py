@@ -9,7 +9,7 @@ from simulations.runs import rerun, workers
 from simulations.runs.plan import RunPlan
 from simulations.runs.rerun import replay_command, trace_path, write_trace
 from simulations.runs.run import RunOptions, RunResult, execute
-from simulations.runs.workers import Orders, attempt
+from simulations.runs.workers import WorkerOptions, attempt
 from simulations.world.scheduler import SECOND_NS
 
 PLAN = RunPlan(seed=4, nodes=2, faulty_ns=SECOND_NS)
@@ -52,7 +52,7 @@ def test_run_that_raises_leaves_its_trace_up_to_there(tmp_path: Path, monkeypatc
 
 
 def test_hash_is_the_same_in_a_process_whose_strings_hash_differently() -> None:
-    result = attempt(20, RunOptions(seconds=0.5, nodes=2), Orders(repeat_every=10))
+    result = attempt(20, RunOptions(seconds=0.5, nodes=2), WorkerOptions(repeat_every=10))
     assert result.is_repeated
     assert [] == [text for text in result.failures if text.startswith("reproducible")]
 
@@ -60,6 +60,6 @@ def test_hash_is_the_same_in_a_process_whose_strings_hash_differently() -> None:
 def test_seed_that_is_another_run_elsewhere_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workers, "simulate", lambda seed, options: RunResult(seed=seed, trace_hash="here"))
     monkeypatch.setattr(workers, "hash_elsewhere", lambda seed, options: "there")
-    assert [] == attempt(19, RunOptions(), Orders(repeat_every=10)).failures
-    failures = attempt(20, RunOptions(), Orders(repeat_every=10)).failures
+    assert [] == attempt(19, RunOptions(), WorkerOptions(repeat_every=10)).failures
+    failures = attempt(20, RunOptions(), WorkerOptions(repeat_every=10)).failures
     assert ["reproducible: hash here here, there in another process"] == failures

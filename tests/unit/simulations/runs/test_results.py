@@ -40,7 +40,7 @@ def test_line_cut_short_by_a_kill_is_run_again(tmp_path: Path) -> None:
 def test_results_of_other_code_or_options_are_refused(tmp_path: Path) -> None:
     path = tmp_path / "results.jsonl"
     ResultFile(path, HERE)
-    with pytest.raises(ResultsError, match="other code"):
+    with pytest.raises(ResultsError, match="different code"):
         ResultFile(path, replace(HERE, sources="6"))
     with pytest.raises(ResultsError, match="holds results of"):
         ResultFile(path, replace(HERE, options=RunOptions(seconds=1)))
@@ -56,7 +56,7 @@ def test_results_of_a_commit_that_changes_other_files_go_on(tmp_path: Path) -> N
 def test_other_file_is_refused_and_left_alone(tmp_path: Path, text: str) -> None:
     path = tmp_path / "results.jsonl"
     path.write_text(text)
-    with pytest.raises(ResultsError, match="no file of results"):
+    with pytest.raises(ResultsError, match="not a result file"):
         ResultFile(path, HERE)
     assert text == path.read_text()
 
@@ -74,9 +74,9 @@ def test_files_of_different_code_are_not_merged(tmp_path: Path) -> None:
     paths = [tmp_path / "a", tmp_path / "b"]
     ResultFile(paths[0], HERE)
     ResultFile(paths[1], replace(HERE, sources="6"))
-    with pytest.raises(ResultsError, match="other code"):
+    with pytest.raises(ResultsError, match="different code"):
         merge(paths)
-    with pytest.raises(ResultsError, match="no file"):
+    with pytest.raises(ResultsError, match="no result file"):
         merge([])
 
 

@@ -10,7 +10,9 @@ from simulations.world.scheduler import SECOND_NS
 REFUSED = "raised: n2: StreamError('actor shop/flag-1: a set expected, as node n1 has it, got a flag')"
 
 
-@pytest.mark.parametrize("failure", ["liveness: not well within 60 s of the heal: a call is not answered", REFUSED])
+@pytest.mark.parametrize(
+    "failure", ["liveness: not healthy within 60 s after the faults ended: a call has no reply", REFUSED]
+)
 def test_forged_bits_excuse_missing_convergence_and_refused_hosts(failure: str) -> None:
     assert may_be_forged(failure)
 

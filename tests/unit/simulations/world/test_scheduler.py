@@ -32,7 +32,7 @@ def test_busy_loop_is_an_error_and_not_a_run_without_an_end() -> None:
         scheduler.at(5, again)
 
     scheduler.at(10, again)
-    with pytest.raises(TimeStandsStillError, match="time that has passed"):
+    with pytest.raises(TimeStandsStillError, match="scheduled in the past"):
         scheduler.run_until(20)
 
 
