@@ -118,8 +118,8 @@ class NodeConfig:
         origin_allow: origins of web pages that may call the services of `protos` with an access ticket, such as
             `https://shop.example`.
         join: gossip addresses (`HOST:PORT`) to contact at the start.
-        discovery: `mdns`, `dns` (the names in `join` are resolved repeatedly), `static` (only `join`) or `none` (wait
-            to be contacted).
+        discovery: `mdns`, `dns` (the names in `join` are resolved repeatedly), `static` (only `join`) or `none` (as
+            `static`, but peers are not remembered).
         actors: `MODULE:SYSTEM` of a Python actor system to host in a child process.
         reload: replace that child process when the actors' files change; for development.
         identity_dir: the folder of certificates and keys. Default: `~/.config/crdtmesh/CLUSTER`.
