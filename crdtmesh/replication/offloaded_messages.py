@@ -17,10 +17,11 @@ from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.crdts.errors import CodecError, CrdtError, ReplicaTableFull
 from crdtmesh.replication import messages as wire
+from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_joins import OffloadedJoin
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, ReplicationOptions
-from crdtmesh.replication.state.events import EntryName
+from crdtmesh.replication.state.events import EntryName, are_applied
 from crdtmesh.replication.state.rows import context_of_foreign
 from crdtmesh.replication.state.shard import NOTHING_READY, Ready, Shard
 from crdtmesh.replication.state.systems import System, Systems, shard_number
@@ -185,6 +186,14 @@ class OffloadedMessage(OffloadedWork):
         self.join = OffloadedJoin.of(self.result, self.system)
         return self.join is not None
 
+    def is_redundant(self, shards: int) -> bool:
+        """Whether this is a waiting read repair whose events have all been applied, so that it would change nothing."""
+        repair = self.result
+        if not self.is_waiting or self.held_back or not isinstance(repair, wire.Repair) or repair.session != NO_SESSION:
+            return False
+        shard = self.system.find(repair.shard) if repair.shard < shards else None
+        return shard is not None and are_applied(repair.entries, shard.applied)
+
     def comes_first(self, system: str, message: wire.Push | shard_wire.Stage) -> bool:
         """Returns True if a later message must wait for this message.
 
@@ -292,10 +301,13 @@ class OffloadedMessages:
     def resume_waiting(self) -> None:
         """Resumes each large message that no longer has an earlier large message to wait for.
 
-        Called after the messages that `finish_step` returned have been applied.
+        Called after the messages that `finish_step` returned have been applied. Drops the read repairs that have become
+        redundant. Each quorum request brings a node that lags another copy of what it lacks, and if every copy needed
+        its turn in the thread, the node would fall further behind.
         """
         self.resumed = None
         self._later = 0
+        self._messages = [message for message in self._messages if not message.is_redundant(self._systems.shards)]
         for message in self._messages:
             if message.is_waiting and message is self._first_in_queue(message):
                 message.is_waiting = False

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.maps.map_lww import LWW_MAP
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication import offloaded_messages
 from crdtmesh.replication.anti_entropy import missing_parts
+from crdtmesh.replication.anti_entropy.read_repair import entry_messages, owners_of
 from crdtmesh.replication.log.checkpoint import ENTRY_KIND
 from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.offloaded_messages import OffloadedMessage
@@ -131,6 +133,33 @@ def test_events_that_are_being_decoded_are_not_sent_again() -> None:
         mesh.advance()
         assert [] == [sent for _, sent in mesh.drain() if len(sent.payload) > 10_000]
     read(mesh, message)
+    assert mesh.agree()
+
+
+def test_copies_of_a_read_repair_are_dropped_once_the_first_is_applied() -> None:
+    mesh = Mesh("ab", options=APART)
+    mesh.connect_all()
+    mesh.update("a", LIST, add("milk"))
+    mesh.drain()
+    mesh.update("a", DOCUMENT, *LONG)
+    mesh["a"].sync()
+    mesh.take_sent("a")
+    shard = mesh.shard("a", DOCUMENT)
+    numbers = owners_of(shard, shard.applied)
+    [repair], _ = entry_messages(shard, CausalContext(shard.table), numbers, options=APART, clock=0)
+    for _ in range(20):
+        mesh["a"].replica._kernel.send("b", repair)
+    mesh.drain()
+    first, *copies = come(mesh)
+    assert 19 == len(copies)
+    for copy in copies:
+        read(mesh, copy)
+    while mesh.value("b", DOCUMENT) is None:
+        give_back(mesh, first)
+        offloaded = come(mesh)
+
+    assert [] == offloaded
+    assert not mesh["b"].replica._exchange._offloaded_messages.is_reading(mesh.shard("b", DOCUMENT))
     assert mesh.agree()
 
 
