@@ -59,6 +59,18 @@ class Story:
                 return
             self.advance(step)
 
+    def expire_operation_ids(self) -> None:
+        """Makes an hour pass for the operation ids, in two seconds.
+
+        Nodes keep their ids through a jump of the clocks, so they are also made to forget their earlier readings.
+        """
+        for name in self.cluster.names:
+            self.cluster.jump_clock(name, _HOUR_MS)
+        self.run.history.clocks_erred = True
+        self.advance(2)  # the voters' median follows
+        for node in self.cluster.nodes.values():
+            node.engine.replica._updates._id_clock._window_end_ns = -_HOUR_MS * 10**6
+
     def verdict(self, *once: Task) -> list[str]:
         """Returns the violations. Each call in `once` must have run exactly once."""
         wrong = [f"call {task.number} ran on {[run.node for run in task.runs]}" for task in once if len(task.runs) != 1]
@@ -157,10 +169,8 @@ def operation_id_expires(seed: int) -> list[str]:
         story.advance(0.9)
         story.wait_for(lambda: task.number in story.work.vault_at(story.others[0]), 1, step=0.0001)
         story.cluster.crash(story.owner, wipe=False)
-        for name in story.cluster.names:
-            story.cluster.jump_clock(name, _HOUR_MS)
-        story.run.history.clocks_erred = True
-        story.advance(15)
+        story.expire_operation_ids()
+        story.advance(13)
         return story.verdict()
 
 
@@ -177,10 +187,8 @@ def next_owner_lacks_a_removal(seed: int) -> list[str]:
         story.wait_for(lambda: second.has_succeeded, 10)
         story.advance(0.5)
         story.cluster.crash(story.owner, wipe=False)
-        for name in story.cluster.names:
-            story.cluster.jump_clock(name, _HOUR_MS)
-        story.run.history.clocks_erred = True
-        story.advance(20)
+        story.expire_operation_ids()
+        story.advance(18)
         last = story.submit(heir)
         story.wait_for(lambda: last.has_succeeded, 60)
         story.advance(1)
