@@ -6,6 +6,7 @@ This is a separate module because a spawned process must be able to import its f
 import multiprocessing
 import os
 import signal
+import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, as_completed, wait
@@ -107,4 +108,13 @@ def _prepare() -> None:
     """Prepares a worker process for many runs."""
     # The parent ends the children. If they handled the interrupt too, they would only print tracebacks.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
     collect_rarely()
+
+
+def _exit_with_parent() -> None:
+    """Ends this worker when its parent has been killed. It would otherwise wait for another seed forever."""
+    parent = multiprocessing.parent_process()
+    assert parent is not None
+    parent.join()
+    os._exit(1)

@@ -1,5 +1,8 @@
 """Many seeds over several processes."""
 
+import signal
+import subprocess
+import sys
 from collections.abc import Collection
 from concurrent import futures
 from typing import Any
@@ -29,3 +32,17 @@ def test_no_run_starts_after_a_refusal() -> None:
     answers = iter([True, True, False])
     runs = run_seeds(range(1, 100), SHORT, jobs=1, may_begin=lambda: next(answers))
     assert [1, 2] == [result.seed for result in runs]
+
+
+def test_workers_exit_if_their_parent_is_killed() -> None:
+    program = (
+        "import os, signal\n"
+        "from simulations.runs.run import RunOptions\n"
+        "from simulations.runs.workers import run_seeds\n"
+        "runs = run_seeds(range(1, 100), RunOptions(seconds=1), jobs=2)\n"
+        "next(runs)\n"
+        "os.kill(os.getpid(), signal.SIGKILL)\n"
+    )
+    # The workers inherit the pipes, so the output ends only when they have exited.
+    killed = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=120, check=False)
+    assert -signal.SIGKILL == killed.returncode
