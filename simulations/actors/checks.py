@@ -12,7 +12,7 @@ from crdtmesh.replication.state.operation_ids import OPERATION_ID_MS
 from crdtmesh.runtime.registry.claims import READ_STALENESS_NS, REVALIDATE_NS
 from simulations.actors.actors import CHIME, DIARY, GONG, POOL, SHELF
 from simulations.actors.clients import calls_by_actor
-from simulations.actors.history import ActorCall, ActorHistory, FinalActor, TurnRun
+from simulations.actors.history import ActorCall, ActorHistory, Conflict, FinalActor, TurnRun
 from simulations.clients.history import History, Outcome
 
 MARGIN_NS: Final = 500_000_000
@@ -190,14 +190,28 @@ def claimed_ticks_run(actor_history: ActorHistory, history: History, finals: Fin
 
 
 def each_event_once(actor_history: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """An actor's history has each call that changed its state, once and in order, under a unique sequence number."""
-    del history
-    return actor_history.conflicts + [
+    """An actor's history has each call that changed its state, once and in order, under a unique sequence number.
+
+    A sequence number may be used again if a majority of the disks were lost, and with them the event that had it.
+    """
+    return [
+        f"sequence number {each.place} of {each.name} holds two calls: "
+        f"{each.earlier.call_number} and {each.later.call_number}"
+        for each in actor_history.conflicts
+        if not _majority_was_lost(each, actor_history, history)
+    ] + [
         f"the state of {name} on {node} has the calls {stored.state}, but its history has {stored.events}"
         for node, actors in finals.items()
         for name, stored in actors.items()
         if stored.events is not None and stored.events != stored.state
     ]
+
+
+def _majority_was_lost(conflict: Conflict, actor_history: ActorHistory, history: History) -> bool:
+    """Whether a majority of the nodes lost their disks after the earlier event's call began and before the conflict."""
+    since_ns = actor_history.calls[conflict.earlier.call_number].invoked_ns
+    lost = {node for node, lost_ns in history.wipes if since_ns <= lost_ns <= conflict.later.seen_ns}
+    return len(lost) >= conflict.earlier.needed
 
 
 def _ringing(actor_history: ActorHistory, history: History) -> Iterator[ActorCall]:

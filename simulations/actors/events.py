@@ -11,7 +11,7 @@ from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.state.history.reading import events_after
 from crdtmesh.wire import payloads
 from simulations.actors.clients import Nodes
-from simulations.actors.history import ActorHistory
+from simulations.actors.history import ActorHistory, Conflict, SettledEvent
 from simulations.world.node import SimulatedNode
 from simulations.world.scheduler import SECOND_NS, Scheduler
 
@@ -43,15 +43,17 @@ class EventSampler:
         life = events_after(node.replica, _key(actor), _ALL).life
         seen = self._seen.get((node, actor, life), 0)
         page = events_after(node.replica, _key(actor), seen, most=_ALL)
+        needed = len(node.replica.voters(actor.system)) // 2 + 1
         for place, event in page.events:
             if place > page.settled:
                 break
             number = int(payloads.decode(event.type_url, event.payload))
-            known = self._actor_history.places.setdefault((actor.name, life, place), number)
-            if known != number:
-                self._actor_history.conflicts.append(
-                    f"sequence number {place} of {actor.name} holds two calls: {known} and {number}"
-                )
+            found = SettledEvent(number, needed, self._scheduler.now_ns)
+            known = self._actor_history.places.setdefault((actor.name, life, place), found)
+            if known.call_number != number:
+                self._actor_history.conflicts.append(Conflict(actor.name, place, known, found))
+                # Lost disks may excuse this conflict. The new event must then not be replaced either.
+                self._actor_history.places[actor.name, life, place] = found
             self._seen[node, actor, life] = place
 
 

@@ -88,6 +88,31 @@ class Overlap:
 
 
 @dataclass(frozen=True, slots=True)
+class SettledEvent:
+    """A history event that a node considered final.
+
+    Attributes:
+        call_number: the call that the event records.
+        needed: the size of a majority at that node.
+        seen_ns: when the event was first read.
+    """
+
+    call_number: int
+    needed: int
+    seen_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Conflict:
+    """Two different events were final, one after the other, at one sequence number of an actor's history."""
+
+    name: str
+    place: int
+    earlier: SettledEvent
+    later: SettledEvent
+
+
+@dataclass(frozen=True, slots=True)
 class FinalActor:
     """One node's copy of one actor at the end of a run.
 
@@ -114,8 +139,8 @@ class ActorHistory:
         activations: the start times of activations, by node and actor.
         overlaps: the overlapping activations that no disagreement between the nodes explains.
         due_by_ms: delayed calls that are due by this wall-clock time must run.
-        places: for each actor, history and sequence number, the call that a node considered settled there.
-        conflicts: messages about sequence numbers that later held another call.
+        places: for each actor, history and sequence number, the latest event that a node considered final there.
+        conflicts: the sequence numbers that later held another call.
         overlapped_ns: how long actors were active at several nodes at once, estimated by sampling.
     """
 
@@ -127,8 +152,8 @@ class ActorHistory:
     overlaps: list[Overlap] = field(default_factory=list)
     due_by_ms: int = 0
     overlapped_ns: int = 0
-    places: dict[tuple[str, int, int], int] = field(default_factory=dict)
-    conflicts: list[str] = field(default_factory=list)
+    places: dict[tuple[str, int, int], SettledEvent] = field(default_factory=dict)
+    conflicts: list[Conflict] = field(default_factory=list)
 
     def activated_ns(self, run: TurnRun) -> int:
         """Returns the start time of the activation in which a handler ran."""
