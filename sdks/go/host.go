@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"runtime"
 	"sync"
@@ -113,7 +114,9 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := stream.send(&wire.HostBatch{Register: h.registration(), Schemas: schemas(h.actors)}); err != nil {
+	// The node may refuse the stream before the registration is written. Its reason then comes from receive.
+	err = stream.send(&wire.HostBatch{Register: h.registration(), Schemas: schemas(h.actors)})
+	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}
 	first, err := stream.receive()

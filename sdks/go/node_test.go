@@ -18,6 +18,7 @@ const patience = 15 * time.Second
 // fakeNode is a node on another machine (it offers no shortcuts) whose streams a test drives by hand.
 type fakeNode struct {
 	*httptest.Server
+	routes    *http.ServeMux
 	mesh      *Mesh
 	calls     chan *connect.BidiStream[wire.CallBatch, wire.ReplyBatch]
 	hosts     chan *connect.BidiStream[wire.HostBatch, wire.TurnBatch]
@@ -32,6 +33,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 	}))
 	node := &fakeNode{
 		Server:    httptest.NewUnstartedServer(routes),
+		routes:    routes,
 		calls:     streamsOf[wire.CallBatch, wire.ReplyBatch](routes, "/crdtmesh.v1.Actors/InvokeStream"),
 		hosts:     streamsOf[wire.HostBatch, wire.TurnBatch](routes, "/crdtmesh.v1.ActorHost/Connect"),
 		consumers: streamsOf[wire.ConsumeBatch, wire.KeptMessage](routes, "/crdtmesh.v1.Actors/Consume"),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -18,6 +19,7 @@ import (
 
 // stream carries messages both ways. One goroutine sends, one receives.
 type stream[Q, A any] interface {
+	// send returns an error that wraps [io.EOF] if the node has ended the stream. receive then returns the reason.
 	send(message *Q) error
 	// receive returns the next message, which is valid until the next call of receive.
 	receive() (*A, error)
@@ -90,8 +92,10 @@ func (s *localStream[Q, A]) send(message *Q) error {
 	if cap(data) <= bufferKeptMax {
 		s.toSend = data
 	}
-	_, err = s.socket.Write(data)
-	return err
+	if _, err = s.socket.Write(data); err != nil {
+		return fmt.Errorf("%w: %w", io.EOF, err)
+	}
+	return nil
 }
 
 func (s *localStream[Q, A]) receive() (*A, error) {
