@@ -57,6 +57,13 @@ The new owner must learn which tasks the previous owner completed. After this ti
 declared dead, or its writes have arrived through other nodes.
 """
 
+ANNOUNCEMENT_WAIT_NS: Final = 3_000_000_000
+"""How long after gaining a majority a node waits to learn which actors its peers host.
+
+A single-writer actor runs at the rendezvous hash's winner among its hosts. A node that does not know all of these hosts
+yet may consider itself the winner, and would run the handlers that the real winner runs too.
+"""
+
 TRANSFER_WAIT_NS: Final = 2_000_000_000
 TRANSFER_CYCLE_NS: Final = 12_000_000_000
 """An owner can hand a queue to another node only while none of its tasks is in flight.
@@ -184,6 +191,8 @@ class Ownership:
             # an actor uses no ballots, and a register names its queue's owner. Check that register, because it may
             # still name this node, which must then transfer the queue.
             queue = _recorded_queue(queue.actor)
+        if queue.needs_majority and self._kernel.records_owners and self._awaits_announcements():
+            return Permit.NONE
         if queue.needs_majority or not self._kernel.records_owners:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
@@ -235,6 +244,13 @@ class Ownership:
             self._change_stand_in("remove", name, is_listed=True)
 
     # --- with a majority
+
+    def _awaits_announcements(self) -> bool:
+        """Whether this node has just gained a majority, and does not know the actors of some voter or linked peer."""
+        lease, offers = self._kernel.lease, self._offers
+        if self._kernel.now_ns >= lease.since_ns + ANNOUNCEMENT_WAIT_NS:
+            return False
+        return bool(lease.voters.union(self._routes.reachable).difference(offers.live, offers.read_only, (self._node,)))
 
     def _holds(self, queue: Queue, *, is_busy: bool) -> bool:
         """Whether this node owns a queue and may start its tasks. If not, starts any change of owner that is due."""
