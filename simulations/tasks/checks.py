@@ -113,7 +113,7 @@ def cancelled_never_runs(task_history: TaskHistory, history: History, finals: Fi
 
 
 def starts_in_time(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
-    """In a healthy mesh no call starts before its time, and none waits for long."""
+    """In a healthy mesh no call starts before its time, and none waits for long, except for its actor's handlers."""
     del finals
     for task in task_history.tasks:
         if task.outcome is not Outcome.OK or not task.runs or history.clocks_erred or task.target == HERMIT:
@@ -121,9 +121,11 @@ def starts_in_time(task_history: TaskHistory, history: History, finals: Finals) 
         began_ns, delay_ns = task.runs[0].began_ns, task.delay_ms * MILLISECOND_NS
         if began_ns < task.sent_ns + delay_ns - 2 * MILLISECOND_NS:
             yield f"call {task.number} ran early"
-        if began_ns > task.answered_ns + delay_ns + START_NS and task_history.is_fault_free(
-            began_ns - START_NS, began_ns
-        ):
+        due_ns = task.answered_ns + delay_ns
+        if began_ns <= due_ns + START_NS:
+            continue
+        since_ns = began_ns - START_NS - _busy_ns(task_history, task)
+        if due_ns < since_ns and task_history.is_fault_free(since_ns, began_ns):
             yield f"call {task.number} of {task.target} waited for {START_NS // SECOND_NS} s in a healthy mesh"
 
 
@@ -144,6 +146,26 @@ def check_tasks(task_history: TaskHistory, history: History, finals: Finals) -> 
     return [
         f"{check.__name__}: {text}" for check in CHECKERS for text in list(check(task_history, history, finals))[:3]
     ]
+
+
+def _busy_ns(task_history: TaskHistory, task: Task) -> int:
+    """Returns how long the handlers of a call's actor ran on its node, in the `START_NS` before the call began.
+
+    An actor runs one call at a time, so a call waits for the backlog that an outage has left. Only the time in handlers
+    is excused, and at most `START_NS` of it, so a queue that stalls or starves a call is still reported.
+    """
+    if task.target == PORTER:  # it has no state, so its calls need not wait for each other
+        return 0
+    first = task.runs[0]
+    since_ns = first.began_ns - START_NS
+    busy_ns = sum(
+        max(0, min(run.began_ns + other.work_ms * MILLISECOND_NS, first.began_ns) - max(run.began_ns, since_ns))
+        for other in task_history.tasks
+        if other.target == task.target
+        for run in other.runs
+        if run.node == first.node
+    )
+    return min(busy_ns, START_NS)
 
 
 def _may_repeat(task_history: TaskHistory, history: History, task: Task, first: TaskRun, second: TaskRun) -> bool:
