@@ -8,7 +8,8 @@ based on *runs*, the lifetimes of a node's process:
   up with all linked peers.
 
 A message waits as long as a linked peer has the missing events. Otherwise it waits for `MISSING_NS_MAX` from its
-arrival, because a node that has lost its disk may have written events that exist nowhere.
+arrival, because a node that has lost its disk may have written events that exist nowhere. That time starts again if the
+peer that has the events becomes unreachable, so that a short partition during a slow repair does not break the order.
 """
 
 from collections import deque
@@ -46,6 +47,8 @@ class MessageOrder:
         # events have arrived or timed out. `_late` has the arrival time and dot of the messages after a gap.
         self._complete: dict[tuple[str, int, int], Dot] = {}
         self._late: dict[tuple[str, int, int], deque[tuple[int, Dot]]] = {}
+        # The keys of `_late` for which a linked peer had events of the first gap at the last check.
+        self._repairable: set[tuple[str, int, int]] = set()
         # A restarted node's messages must wait for the messages that it published before the restart. `_arrived_ns` has
         # the arrival time of each publishing process's first message, by replica id. `_cleared` has the processes whose
         # wait is over, because the earlier messages have arrived or `MISSING_NS_MAX` has passed.
@@ -55,6 +58,10 @@ class MessageOrder:
         # latest such catch-up round, and `_covered` has the processes whose first message arrived before it began.
         self._round = 0
         self._covered: set[bytes] = set()
+        # `_awaited` has the peers whose events the catch-up still lacked at the last check. `_unlinked_until_ns` is the
+        # end of the wait for such a peer after its link went down.
+        self._awaited: set[str] = set()
+        self._unlinked_until_ns = 0
 
     def arrived(self, block: EntryKey, dot: Dot) -> None:
         """Records a message's arrival, from which its wait for missing predecessors is timed.
@@ -68,26 +75,41 @@ class MessageOrder:
 
     def must_wait(self, block: EntryKey, dot: Dot) -> bool:
         """Returns whether the message with this dot must wait, because an earlier message may not have arrived."""
-        return self._lacks_earlier_run(self._replica.writer_of(block, dot)) or self._has_gap(block, dot)
+        has_gap = self._has_gap(block, dot)  # always checked, so that the two waits overlap
+        return self._lacks_earlier_run(self._replica.writer_of(block, dot)) or has_gap
 
     def _lacks_earlier_run(self, run: bytes) -> bool:
         kernel = self._kernel
         if run in self._cleared or run == self._replica.replica_id or run in kernel.earlier_runs:
             return False
         arrived_ns = self._arrived_ns.setdefault(run, kernel.now_ns)
+        self._check_awaited_peers()
         if run not in self._covered:
             self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
         linked = self._linked()
+        may_wait = kernel.now_ns < max(arrived_ns + MISSING_NS_MAX, self._unlinked_until_ns)
         # A read-only peer does not answer catch-up requests, so it is left out. A voter that does not count toward
         # quorum yet does not answer either. If this node has no majority, the wait below therefore has a time limit.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
         if not kernel.lease.has_caught_up_with(self._round, working):
-            return kernel.lease.is_current or kernel.now_ns < arrived_ns + MISSING_NS_MAX
+            return kernel.lease.is_current or may_wait
         others = (kernel.lease.voters | self._remote_offers.live) - {kernel.placement.node}
-        if any(node not in linked for node in others) and kernel.now_ns < arrived_ns + MISSING_NS_MAX:
+        if may_wait and any(node not in linked for node in others):
             return True  # an unlinked node may be the publisher, and have the earlier messages
         self._cleared.add(run)
         return False
+
+    def _check_awaited_peers(self) -> None:
+        """Restarts the wait for earlier runs if the link to a peer went down while the catch-up lacked its events.
+
+        A peer that has not listed any events is ignored, so that the failover from a crashed node is not delayed.
+        """
+        lease, linked = self._kernel.lease, self._linked()
+        peers = self._awaited.union(peer for peer in lease.awaited_peers() if peer in linked)
+        awaited = {peer for peer in peers if not lease.has_caught_up_with(self._round, (peer,))}
+        self._awaited = awaited.intersection(linked)
+        if self._awaited != awaited:
+            self._unlinked_until_ns = self._kernel.now_ns + MISSING_NS_MAX
 
     def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
         """Whether this node still waits for a replication event that the same process wrote earlier in this shard.
@@ -101,19 +123,37 @@ class MessageOrder:
             before = dot
             if source in self._late and self._late[source][-1][1] <= dot:
                 del self._late[source]
+                self._repairable.discard(source)
         elif dot > before:
             late = self._late.setdefault(source, deque())
             if not late or (late[-1][1] < dot and now_ns > late[-1][0] + GAP_RECHECK_NS):
                 late.append((now_ns, dot))
             elif late[-1][1] < dot:
                 late[-1] = late[-1][0], dot
-            while late and late[0][0] + GAP_RECHECK_NS + MISSING_NS_MAX <= now_ns:
-                if self._replica.awaits_between(block, before + 1, late[0][1]):
-                    break
+            while late and not self._waits_for_first_gap(block, source, before):
                 before = max(before, late.popleft()[1])
+                self._repairable.discard(source)
             if not late:
                 del self._late[source]
         if len(self._complete) >= _SOURCES_MAX:
             self._complete.clear()
         self._complete[source] = before
         return dot > before
+
+    def _waits_for_first_gap(self, block: EntryKey, source: tuple[str, int, int], before: Dot) -> bool:
+        """Whether this node still waits for an event between `before` and the first message in `_late[source]`.
+
+        Restarts the wait of all these messages if a linked peer had such an event at the last check, and none has now.
+        """
+        now_ns, late = self._kernel.now_ns, self._late[source]
+        dot = late[0][1]
+        if dot <= before or self._replica.has_all_between(block, before + 1, dot):
+            return False
+        if self._replica.awaits_between(block, before + 1, dot):
+            self._repairable.add(source)
+            return True
+        if source in self._repairable:
+            self._repairable.remove(source)
+            for _ in range(len(late)):
+                late.append((now_ns, late.popleft()[1]))
+        return now_ns < late[0][0] + GAP_RECHECK_NS + MISSING_NS_MAX

@@ -1,0 +1,57 @@
+"""An ordered message keeps waiting for a while if the peer that has its predecessor becomes unreachable."""
+
+import pytest
+
+from tests.unit.crdtmesh.runtime.durable.test_durable_messages import SHOP, keeping, listening, publish
+from tests.unit.crdtmesh.runtime.mesh import link, link_voters, run, unlink
+
+
+def stalled(*, has_restarted):
+    """Returns a publisher, a subscriber and its host, after the first of two messages has been missing for 20 s."""
+    publisher, listener = keeping("a"), keeping("b")
+    shop, host = publisher.connect(*SHOP), listener.connect(listening(in_order=frozenset({"echo"})))
+    link_voters(publisher, listener)
+    run(6_000, publisher, listener)
+    publish(publisher, shop, b"first")
+    publisher.advance(50)
+    publisher.pushes.clear()
+    if has_restarted:
+        publisher.replica.renew_replica_id(b"a second run....")
+    publish(publisher, shop, b"second")
+    for _ in range(100):
+        for source, target in ((publisher, listener), (listener, publisher)):
+            source.advance(200)
+            pushes, source.pushes = source.pushes, []
+            for push in pushes:
+                if b"first" not in push.payload:
+                    target.replica.receive(push.payload, source.name, now_ns=target.now_ns, wall_ms=target.wall_ms)
+            target.flush()
+    assert ([1], []) == ([lag.pending for lag in listener.runtime.consumer_lags()], host.take())
+    return publisher, listener, host
+
+
+def wait(node, seconds):
+    for _ in range(seconds * 5):
+        node.advance(200)
+
+
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_order_survives_a_short_partition_during_a_slow_repair(has_restarted):
+    publisher, listener, host = stalled(has_restarted=has_restarted)
+    unlink(publisher, listener)
+    wait(listener, 14)
+    wait(publisher, 14)
+    assert [] == host.take()
+    link(publisher, listener)
+    run(3_000, publisher, listener)
+    assert [b"first"] == [turn.payload for turn in host.take()]
+
+
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_message_goes_first_15_seconds_after_the_peer_with_its_predecessor_became_unreachable(has_restarted):
+    publisher, listener, host = stalled(has_restarted=has_restarted)
+    unlink(publisher, listener)
+    wait(listener, 14)
+    assert [] == host.take()
+    wait(listener, 2)
+    assert [b"second"] == [turn.payload for turn in host.take()]
