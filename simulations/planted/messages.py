@@ -184,12 +184,6 @@ def messages_that_are_often_rejected(plan: RunPlan) -> RunPlan:
     return replace(plan, messages=messages, faults=FaultPlan(partitions=3, partition_ns_max=15 * SECOND_NS))
 
 
-def messages_over_bad_lines(plan: RunPlan) -> RunPlan:
-    """Biases a run to busy clients, with replication messages that are lost and reordered."""
-    shape = PathShape(delay_ns_max=100 * MILLISECOND_NS, loss=0.2)
-    return replace(messages_all_the_time(plan), payload_loss=shape)
-
-
 def _only(plan: RunPlan, part: str, faults: FaultPlan, think_ms: int = 200) -> RunPlan:
     """Returns a plan with one workload, on good networks and disks, with only these faults."""
     messages = MessagePlan(clients=2, think_ns_mean=think_ms * MILLISECOND_NS, stickiness=0.0, parts=(part,))
@@ -197,6 +191,12 @@ def _only(plan: RunPlan, part: str, faults: FaultPlan, think_ms: int = 200) -> R
     return RunPlan(
         seed=plan.seed, nodes=3, faulty_ns=plan.faulty_ns, faults=faults, workload=workload, messages=messages
     )
+
+
+def messages_over_lossy_links(plan: RunPlan) -> RunPlan:
+    """Biases a run to busy publishers whose replication messages are lost and reordered, without other faults."""
+    shape = PathShape(delay_ns_max=100 * MILLISECOND_NS, loss=0.2)
+    return replace(_only(plan, "listeners", FaultPlan(), 100), payload_loss=shape)
 
 
 def _restarts(count: int, down_s: int) -> FaultPlan:
@@ -243,6 +243,6 @@ PLANTED: Sequence[Planted] = (
     Planted(note_each_try_in_the_message, messages_that_are_often_rejected, first=10),
     Planted(take_a_message_from_all_groups, messages_all_the_time),
     Planted(take_the_messages_of_a_new_run_without_catching_up, history=publisher_restarts_before_its_push),
-    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_bad_lines, first=9),
+    Planted(take_the_next_message_before_an_earlier_one_came, messages_over_lossy_links),
 )
 """The bugs of this module."""
