@@ -23,7 +23,7 @@ from simulations.world.clocks import WALL_BASE_MS
 from simulations.world.faults import FaultInjector
 from simulations.world.hostile import Hostile
 from simulations.world.hosts import HostProcess, system_of
-from simulations.world.loop import VirtualLoop
+from simulations.world.loop import HEALTHY_WORK_S_MAX, WORK_S_MAX, VirtualLoop
 from simulations.world.lost_disks import LostDisks
 from simulations.world.machines import REFUSED_DAMAGES, Machine
 from simulations.world.network import Network, Path
@@ -116,6 +116,7 @@ class Cluster:
         )
         self._seeds = streams
         self._disk_shape = plan.disk
+        self._work_s_max = WORK_S_MAX
         self._rng = streams.stream("operator")
         self._numbers = itertools.count(1)
         self._machines = {name: self._new_machine(name) for name in self.names}
@@ -247,6 +248,7 @@ class Cluster:
             self.history.restored.append(Restored(name, machine.backed_up_ns, applied_of(node.replica, SYSTEM)))
         machine.damage = ""
         machine.disk.slow = partial(self._record_stall, name)
+        node.loop.work_s_max = self._work_s_max
         self.nodes[name] = node
         self.nodes = {name: self.nodes[name] for name in self._machines if name in self.nodes}
         node.start()
@@ -402,7 +404,10 @@ class Cluster:
         return None if left is None else ("node_left", left)
 
     def stop_faults(self) -> None:
-        """Ends the random network and disk faults, and corrects the clocks."""
+        """Ends the random network and disk faults, speeds up the worker threads, and corrects the clocks."""
+        self._work_s_max = HEALTHY_WORK_S_MAX
+        for node in self.nodes.values():
+            node.loop.work_s_max = self._work_s_max
         self.network.shape = PathShape()
         self.links.shape = PathShape()
         self.payload_loss = None

@@ -27,6 +27,9 @@ from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS, Scheduler
 WAKE_NS_MAX: Final = MILLISECOND_NS
 # Maximum duration of a job in a worker thread. Long enough for much to change meanwhile.
 WORK_S_MAX: Final = 0.1
+# The same limit after the faults have ended. A run may offload every message of 300 bytes, and a shard applies such
+# messages one at a time. At `WORK_S_MAX` that is only 20 messages a second, which is not a healthy node.
+HEALTHY_WORK_S_MAX: Final = 0.01
 # Finished tasks are removed from the task list when it has grown to this length.
 TASKS_KEPT_MIN: Final = 64
 # A coroutine that awaits while it is being closed must be closed again. No code nests deeper than this.
@@ -99,6 +102,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     Attributes:
         lag_ns: extra duration of every loop iteration, which simulates a slow machine.
+        work_s_max: the maximum duration of a job in the worker thread.
     """
 
     def __init__(
@@ -113,6 +117,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     ) -> None:
         self.name = name
         self.lag_ns = 0
+        self.work_s_max = WORK_S_MAX
         self._scheduler = scheduler
         self._clock = clock
         self._random = rng.random
@@ -236,7 +241,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         if executor is None:
             self.call_soon(work)
         else:
-            self._worked_until_s = max(self._worked_until_s, self.time() + self._random() * WORK_S_MAX)
+            self._worked_until_s = max(self._worked_until_s, self.time() + self._random() * self.work_s_max)
             self.call_at(self._worked_until_s, work)
         return done
 

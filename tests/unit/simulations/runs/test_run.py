@@ -36,3 +36,16 @@ def test_disk_of_a_node_that_crashes_while_leaving_is_lost_permanently() -> None
     run.advance(LEAVING_NS / SECOND_NS + 1)
     run.close()
     assert [name] == [lost for lost, _ in run.history.wipes]
+
+
+def test_worker_threads_are_fast_after_the_faults_even_on_a_node_that_starts_later() -> None:
+    run = Run(RunPlan(seed=1, nodes=2, faulty_ns=0))
+    run.start()
+    run.cluster.crash("n2", wipe=False)
+    run.cluster.stop_faults()
+    run.cluster.restart("n2")
+    jobs = [node.loop.run_in_executor(object(), int) for node in run.cluster.nodes.values() for _ in range(20)]
+    run.advance(0.02)
+    finished = sum(job.done() for job in jobs)
+    run.close()
+    assert 40 == finished
