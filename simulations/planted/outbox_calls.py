@@ -27,8 +27,8 @@ from crdtmesh.runtime.workflow import Workflow
 from simulations.planted.actors import busy
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.runs.plan import FaultPlan, RunPlan
-from simulations.world.scheduler import SECOND_NS
+from simulations.runs.plan import FaultPlan, PathShape, RunPlan, WorkloadPlan
+from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
 
 
 def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
@@ -175,10 +175,24 @@ def turns_leave_calls(plan: RunPlan) -> RunPlan:
     )
 
 
+def relays_are_interrupted(plan: RunPlan) -> RunPlan:
+    """Biases a run to crashes while a turn waits for a majority to store the relay of its outbox call."""
+    quiet = RunPlan(
+        seed=plan.seed,
+        nodes=3,
+        faulty_ns=2 * plan.faulty_ns,
+        faults=FaultPlan(kills=40, disk_losses=0.0, down_ns_max=200 * MILLISECOND_NS, all_at_once=0.0),
+        workload=WorkloadPlan(clients=1, think_ns_mean=5 * SECOND_NS),
+        segments=PathShape(delay_ns_max=30 * MILLISECOND_NS),
+    )
+    pace = {"handler_ns_max": MILLISECOND_NS, "think_ns_mean": 200 * MILLISECOND_NS}
+    return busy(quiet, later=0.0, outbox_share=1.0, turns_waiting=0.0, **pace)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(answer_before_calls_are_moved_out, turns_leave_calls, first=21),
     Planted(forget_what_a_kept_call_is, turns_leave_calls, first=21),
-    Planted(keep_calls_after_they_left_their_state, turns_leave_calls, first=58),
+    Planted(keep_calls_after_they_left_their_state, relays_are_interrupted),
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
     Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=5),
