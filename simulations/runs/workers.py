@@ -3,6 +3,7 @@
 This is a separate module because a spawned process must be able to import its function by name.
 """
 
+import gc
 import multiprocessing
 import os
 import signal
@@ -96,6 +97,8 @@ def attempt(seed: int, options: RunOptions, worker_options: WorkerOptions | None
             result.failures.append(f"reproducible: hash {result.trace_hash} here, {elsewhere} in another process")
     if worker_options.traces is not None and (result.failures or worker_options.all_traces):
         write_trace(worker_options.traces, plan_of(seed, options), result, replay=replay_command(seed, options))
+    # A finished run is one large reference cycle. A worker collects so rarely that it would keep gigabytes of them.
+    gc.collect()
     return result
 
 
