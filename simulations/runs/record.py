@@ -109,12 +109,12 @@ def readme_row(record: Mapping[str, Any]) -> str:
     """Returns the README's row that summarizes the record."""
     claim = (
         f"In {record['seeds']:,} simulated runs ({record['virtual_hours']:,.1f} virtual hours with faults of "
-        f"{sum(count > 0 for count in record['faults'].values())} kinds) {record['acknowledged']:,} calls were "
-        f"acknowledged and {record['lost']:,} of them lost; {record['failures']:,} runs violated a guarantee"
+        f"{sum(count > 0 for count in record['faults'].values())} kinds), {record['acknowledged']:,} calls were "
+        f"acknowledged and {record['lost']:,} were lost. {record['failures']:,} runs violated a guarantee"
     )
     if not record["failures"]:
         share = _percent(3 / record["seeds"])
-        claim += f", so at most {share} of the runs of this fault mix do ({CONFIDENCE} confidence)"
+        claim += f", so at most {share} of the runs of this fault mix fail ({CONFIDENCE} confidence)"
     return f"| {claim} | [record]{README_LINK} |"
 
 
