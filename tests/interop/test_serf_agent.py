@@ -32,6 +32,8 @@ pytestmark = [
 HOLD_S = 30.0
 """For so long nobody may doubt us: each agent probes somebody once a second, and has come to all several times."""
 
+PAUSES_MAX = 4
+
 KEY = base64.b64encode(bytes(range(32))).decode()
 NEW_KEY = base64.b64encode(bytes(range(32, 64))).decode()
 
@@ -168,10 +170,14 @@ async def plain_story(folder: Path) -> Seen:
 
 
 async def _stop_and_go(node: LocalNode, story: Story) -> None:
-    node.signal(signal.SIGSTOP)
-    await asyncio.sleep(4)
-    node.signal(signal.SIGCONT)
-    await asyncio.sleep(8)
+    """Pauses the node for four seconds, and again if nobody probed it meanwhile: members probe in a random order."""
+    for _ in range(PAUSES_MAX):
+        node.signal(signal.SIGSTOP)
+        await asyncio.sleep(4)
+        node.signal(signal.SIGCONT)
+        await asyncio.sleep(8)
+        if story.seen.times(gossip.MemberChange.SUSPECTED, "mesh"):
+            break
     story.seen.facts["mesh after a stop"] = [await a.status("mesh") for a in story.agents]
 
 
