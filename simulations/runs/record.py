@@ -110,7 +110,8 @@ def readme_row(record: Mapping[str, Any]) -> str:
     claim = (
         f"In {record['seeds']:,} simulated runs ({record['virtual_hours']:,.1f} virtual hours with faults of "
         f"{sum(count > 0 for count in record['faults'].values())} kinds), {record['acknowledged']:,} calls were "
-        f"acknowledged and {record['lost']:,} were lost. {record['failures']:,} runs violated a guarantee"
+        f"acknowledged. Of the calls whose disks survived, {record['lost']:,} were lost. "
+        f"{record['failures']:,} runs violated a guarantee"
     )
     if not record["failures"]:
         share = _percent(3 / record["seeds"])
