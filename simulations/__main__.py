@@ -16,6 +16,7 @@ import click
 
 from simulations.membership.commands import COMMANDS
 from simulations.pictures.show import show
+from simulations.planted.detection import detection_command
 from simulations.planted.mutations import BUGS, TRIES, as_dict, try_all
 from simulations.runs.pace import pace_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
@@ -23,6 +24,7 @@ from simulations.runs.record import record_command
 from simulations.runs.results import ResultFile, origin
 from simulations.runs.run import RunOptions, RunResult, plan_of, simulate
 from simulations.runs.seed_range import SeedRange
+from simulations.runs.small_plans import SIZES
 from simulations.runs.workers import WorkerOptions, cores, run_seeds
 
 EXIT_FAILURES: Final = 1
@@ -47,6 +49,7 @@ def main() -> None:
 @click.option("--nodes", type=int, default=None, help="Size of the mesh; drawn from the seed by default.")
 @click.option("--actors", is_flag=True, help="With actors that have one activation, and delayed calls.")
 @click.option("--promises", default="", metavar="NAMES", help=_PROMISES_HELP)
+@click.option("--size", type=click.Choice(SIZES), default="full", show_default=True, help="Size of the plans.")
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.option("--until-failure", is_flag=True, help="Start no new seed after the first failure.")
@@ -64,6 +67,7 @@ def run(  # noqa: PLR0913 - one parameter for each option of the command
     nodes: int | None,
     actors: bool,
     promises: str,
+    size: str,
     jobs: int | None,
     as_json: bool,
     until_failure: bool,
@@ -81,7 +85,7 @@ def run(  # noqa: PLR0913 - one parameter for each option of the command
         jobs=jobs or cores(), worker_options=worker_options, until_failure=until_failure, budget_s=budget
     )
     try:
-        options = RunOptions(seconds=seconds, nodes=nodes, actors=actors, promises=promises)
+        options = RunOptions(seconds=seconds, nodes=nodes, actors=actors, promises=promises, size=size)
         result_file = ResultFile(resume, origin(options)) if resume is not None else None
     except ValueError as error:
         raise click.UsageError(str(error)) from None
@@ -118,7 +122,7 @@ def mutations(names: tuple[str, ...], tries: int, jobs: int | None, *, as_json: 
         sys.exit(EXIT_FAILURES)
 
 
-for command in (*COMMANDS, pace_command, record_command, show):
+for command in (*COMMANDS, detection_command, pace_command, record_command, show):
     main.add_command(command)
 
 

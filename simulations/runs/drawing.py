@@ -5,8 +5,9 @@ has no faults at all.
 """
 
 import random
+from collections.abc import Callable
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeVar
 
 from crdtmesh.common.durations import NEVER_MS
 from crdtmesh.links.options import LinkOptions
@@ -46,6 +47,8 @@ HOSTILE_RUNS: Final = 0.15
 OVERLOADED_RUNS: Final = 0.05
 NARROW_LINES: Final = 0.15
 
+_Plan = TypeVar("_Plan")
+
 
 def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | None = None) -> RunPlan:
     """Draws the parameters of one run.
@@ -59,7 +62,7 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
     rng = streams.stream("plan")
     # These parameters have their own stream, so that drawing them does not change the others.
     later = streams.stream("plan", "later")
-    state = _state(streams.stream("plan", "state"))
+    state = _sometimes(STATE_RUNS, draw_state, streams.stream("plan", "state"))
     count = rng.randint(NODES_MIN, NODES_MAX)
     faulty_ns = int(seconds * SECOND_NS)
     if rng.random() < LARGE_RUNS and nodes is None:
@@ -70,10 +73,12 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
     if state is not None:
         # Keeps the total number of clients, and so the cost of the run, about the same.
         workload = replace(workload, clients=max(1, workload.clients - state.clients))
-    flows = _flows(streams.stream("plan", "flows")) if count <= NODES_MAX else None
-    messages = _messages(streams.stream("plan", "messages")) if count <= NODES_MAX else None
-    jobs = _jobs(streams.stream("plan", "jobs")) if count <= NODES_MAX else None
-    blackbox = _blackbox(streams.stream("plan", "blackbox")) if count <= NODES_MAX else None
+    flows = _sometimes(FLOW_RUNS, draw_flows, streams.stream("plan", "flows")) if count <= NODES_MAX else None
+    messages = (
+        _sometimes(MESSAGE_RUNS, draw_messages, streams.stream("plan", "messages")) if count <= NODES_MAX else None
+    )
+    jobs = _sometimes(JOB_RUNS, draw_jobs, streams.stream("plan", "jobs")) if count <= NODES_MAX else None
+    blackbox = _sometimes(BLACKBOX_RUNS, _blackbox, streams.stream("plan", "blackbox")) if count <= NODES_MAX else None
     plan = RunPlan(
         seed=seed,
         nodes=nodes or count,
@@ -114,6 +119,11 @@ def draw_plan(seed: int, streams: SeedStreams, *, seconds: float, nodes: int | N
         stays_down=rng.random() < 0.2,
         replication=replace(_replication(rng, plan.nodes), durability_rules=_durability(later)),
     )
+
+
+def _sometimes(share: float, draw: Callable[[random.Random], _Plan], rng: random.Random) -> _Plan | None:
+    """Draws a workload for a share of the runs."""
+    return draw(rng) if rng.random() < share else None
 
 
 def _maybe(rng: random.Random, probability: float, value: float) -> float:
@@ -235,14 +245,13 @@ def _workload(rng: random.Random, later: random.Random) -> WorkloadPlan:
     )
 
 
-def _state(rng: random.Random) -> StatePlan | None:
-    """Draws the clients of the `State` service for three runs in five. Each kind of call is off in some runs."""
+def draw_state(rng: random.Random) -> StatePlan:
+    """Draws the clients of the `State` service. Each kind of call is off in some runs."""
 
     def weight(probability: float = 0.7) -> float:
         return _maybe(rng, probability, rng.uniform(0.5, 2.0))
 
-    is_on = rng.random() < STATE_RUNS
-    plan = StatePlan(
+    return StatePlan(
         clients=rng.randint(1, 2),
         think_ns_mean=rng.choice((100, 300, 600)) * MILLISECOND_NS,
         stickiness=rng.choice((0.0, 0.5, 1.0)),
@@ -264,13 +273,11 @@ def _state(rng: random.Random) -> StatePlan | None:
         by_actor=rng.choice((0.0, 0.5, 1.0)),
         drop=weight(),
     )
-    return plan if is_on else None
 
 
-def _flows(rng: random.Random) -> FlowPlan | None:
-    """Draws workflows and topics for two runs in five. Flows are infrequent, because each makes several calls."""
-    is_on = rng.random() < FLOW_RUNS
-    plan = FlowPlan(
+def draw_flows(rng: random.Random) -> FlowPlan:
+    """Draws workflows and topics. Flows are infrequent, because each makes several calls."""
+    return FlowPlan(
         think_ns_mean=rng.choice((2, 5)) * SECOND_NS,
         stickiness=rng.choice((0.0, 0.5, 1.0)),
         effects_max=rng.choice((0, 2, 4)),
@@ -280,30 +287,23 @@ def _flows(rng: random.Random) -> FlowPlan | None:
         away=_maybe(rng, 0.7, rng.uniform(0.0, 0.3)),
         instances=rng.choice((0, 1, 2)),
     )
-    return plan if is_on else None
 
 
-def _jobs(rng: random.Random) -> JobPlan | None:
-    """Draws the job workload for one run in four."""
-    is_on = rng.random() < JOB_RUNS
-    plan = JobPlan(job_ns_max=rng.choice((1, 30)) * SECOND_NS, limit=rng.choice((1, 4)))
-    return plan if is_on else None
+def draw_jobs(rng: random.Random) -> JobPlan:
+    """Draws the job workload."""
+    return JobPlan(job_ns_max=rng.choice((1, 30)) * SECOND_NS, limit=rng.choice((1, 4)))
 
 
-def _messages(rng: random.Random) -> MessagePlan | None:
-    """Draws two of the message and schedule workloads for two runs in five."""
-    is_on = rng.random() < MESSAGE_RUNS
+def draw_messages(rng: random.Random) -> MessagePlan:
+    """Draws two of the message and schedule workloads."""
     plan = MessagePlan(think_ns_mean=rng.choice((1, 3)) * SECOND_NS, stickiness=rng.choice((0.0, 0.5, 1.0)))
     parts = tuple(sorted(rng.sample(("listeners", "outbox", "subscriptions", "schedules"), 2)))
-    plan = replace(plan, parts=parts, backlog_max=rng.choice((8, 200_000)), has_stuck_reader=rng.random() < 0.3)
-    return plan if is_on else None
+    return replace(plan, parts=parts, backlog_max=rng.choice((8, 200_000)), has_stuck_reader=rng.random() < 0.3)
 
 
-def _blackbox(rng: random.Random) -> BlackBoxPlan | None:
-    """Draws one black-box client of each default kind for two runs in five."""
-    is_on = rng.random() < BLACKBOX_RUNS
-    plan = replace(draw_blackbox(rng, chosen("")), clients=1, think_ns_mean=500 * MILLISECOND_NS)
-    return plan if is_on else None
+def _blackbox(rng: random.Random) -> BlackBoxPlan:
+    """Draws one black-box client of each default kind."""
+    return replace(draw_blackbox(rng, chosen("")), clients=1, think_ns_mean=500 * MILLISECOND_NS)
 
 
 def _mix(rng: random.Random) -> tuple[tuple[str, float], ...]:

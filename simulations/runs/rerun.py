@@ -28,6 +28,7 @@ def replay_command(seed: int, options: RunOptions) -> str:
     extra += f" --nodes {options.nodes}" if options.nodes is not None else ""
     extra += " --actors" if options.actors else ""
     extra += f" --promises {options.promises}" if options.promises else ""
+    extra += f" --size {options.size}" if options.size != default.size else ""
     return f"python -m simulations run --seeds {seed}:{seed}{extra} --trace"
 
 

@@ -36,6 +36,7 @@ from simulations.clients.workload import Client
 from simulations.flows.jobs import JobWork
 from simulations.flows.workload import FlowWork
 from simulations.messages.workloads import message_workloads
+from simulations.runs import small_plans
 from simulations.runs.drawing import draw_plan
 from simulations.runs.marks import watching
 from simulations.runs.plan import RunPlan, WorkloadPlan
@@ -68,18 +69,22 @@ class RunOptions:
         actors: whether to add single-activation actors and their clients.
         promises: comma-separated names of the guarantees that black-box clients check, or `all`; empty for the
             defaults. See `blackbox.promises`.
+        size: `full`, `small` or `mixed`; see `small_plans`.
     """
 
     seconds: float = 115.0
     nodes: int | None = None
     actors: bool = False
     promises: str = ""
+    size: str = "full"
 
     def __post_init__(self) -> None:
         if not 0 < self.seconds <= 86_400:
             raise ValueError(f"seconds={self.seconds}: expected more than 0 and at most a day")
         if self.nodes is not None and not 2 <= self.nodes <= 64:
             raise ValueError(f"nodes={self.nodes}: expected 2 to 64")
+        if self.size not in small_plans.SIZES:
+            raise ValueError(f"size={self.size}: expected one of {', '.join(small_plans.SIZES)}")
         chosen(self.promises)
 
 
@@ -452,6 +457,22 @@ def simulate(seed: int, options: RunOptions | None = None, *, observer: Observer
 def plan_of(seed: int, options: RunOptions | None = None) -> RunPlan:
     """Returns the plan that a seed and the options determine."""
     options = options or RunOptions()
+    return _small_plan(seed, options) if small_plans.is_small(seed, options.size) else _full_plan(seed, options)
+
+
+def _small_plan(seed: int, options: RunOptions) -> RunPlan:
+    rng = SeedStreams(seed).stream("plan", "small")
+    workload = "blackbox" if options.promises else small_plans.choose_workload(seed, with_actors=options.actors)
+    short = RunOptions(
+        seconds=min(options.seconds, small_plans.SECONDS),
+        nodes=options.nodes or small_plans.NODES,
+        actors=workload in small_plans.ACTOR_WORKLOADS,
+        promises=options.promises or (rng.choice(chosen("all")) if workload == "blackbox" else ""),
+    )
+    return small_plans.reduce_to(workload, _full_plan(seed, short), rng)
+
+
+def _full_plan(seed: int, options: RunOptions) -> RunPlan:
     streams = SeedStreams(seed)
     plan = draw_plan(seed, streams, seconds=options.seconds, nodes=options.nodes)
     if options.promises:
