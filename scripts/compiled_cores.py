@@ -26,6 +26,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 SOURCES: Final = (
     "gossip/timers.py",
+    "crdtmesh/common/keyed_heap.py",
     "crdtmesh/crdts/*.py",
     "crdtmesh/crdts/*/*.py",
     "crdtmesh/engine/*.py",

@@ -24,9 +24,9 @@ wall clock cannot make a retry unsafe.
 """
 
 from collections.abc import Callable
-from heapq import heappop, heappush
 from typing import Final
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core import values
 from crdtmesh.crdts.core.base import WHOLE
 from crdtmesh.crdts.core.operations import Operation
@@ -103,7 +103,7 @@ class Expiry:
 
     Attributes:
         wall_ms, now_ns: wall clock and monotonic time, as of the last tick. `Replica.at` also sets `now_ns`.
-        due_ms: the earliest wall-clock time in the queue; NEVER_DUE_MS if the queue is empty.
+        due_ms: nothing in the queue is due before this wall-clock time, which may be NEVER_DUE_MS.
     """
 
     def __init__(
@@ -118,11 +118,9 @@ class Expiry:
         self._rules = KeyRules(options.ttl_rules)
         self._systems = systems
         self._changed = changed
-        # `_due` has each entry's expiry time. `_queue` is a heap of the times at which to check entries. Items are
-        # not deleted early; an item is ignored unless `_queued` has the same time for its key.
+        # `_due` has each entry's expiry time. `_queue` has the time at which to check it next.
         self._due: dict[EntryKey, int] = {}
-        self._queue: list[tuple[int, EntryKey]] = []
-        self._queued: dict[EntryKey, int] = {}
+        self._queue: KeyedHeap[EntryKey] = KeyedHeap()
         # For each hidden entry that holds operation ids, the monotonic time of its last change.
         self._ids: dict[EntryKey, int] = {}
         self.wall_ms, self.now_ns = wall_ms, now_ns
@@ -191,6 +189,8 @@ class Expiry:
         if expires_ms is not None:
             self._due[key] = expires_ms
             self.enqueue(key, expires_ms)
+        elif before_ms is not None:
+            self._queue.remove(key)
         if is_gone:
             self.hide(key, is_expired=False)
         elif expires_ms != before_ms:
@@ -205,6 +205,7 @@ class Expiry:
     def _track_ids(self, entry: Entry) -> None:
         if entry.is_bottom:
             self._ids.pop(entry.key, None)
+            self._queue.remove(entry.key)
             return
         if entry.key not in self._ids:
             self.enqueue(entry.key, self.wall_ms + OPERATION_ID_MS)
@@ -239,22 +240,17 @@ class Expiry:
 
     def enqueue(self, key: EntryKey, due_ms: int) -> None:
         """Queues an entry for `due_ms`, unless it is already queued for an earlier time."""
-        queued_ms = self._queued.get(key)
+        queued_ms = self._queue.rank_of(key)
         if queued_ms is None or due_ms < queued_ms:
-            self._queued[key] = due_ms
-            heappush(self._queue, (due_ms, key))
+            self._queue.put(key, due_ms)
             self.due_ms = min(self.due_ms, due_ms)
 
     def pop_due(self, wall_ms: int) -> EntryKey | None:
         """Removes and returns the next queued key that is due, or None."""
-        queue, found = self._queue, None
-        while found is None and queue and queue[0][0] <= wall_ms:
-            due_ms, key = heappop(queue)
-            if self._queued.get(key) == due_ms:
-                del self._queued[key]
-                found = key
-        self.due_ms = queue[0][0] if queue else NEVER_DUE_MS
-        return found
+        keys = self._queue.pop_due(wall_ms, 1)
+        next_ms = self._queue.next_due()
+        self.due_ms = NEVER_DUE_MS if next_ms is None else next_ms
+        return keys[0] if keys else None
 
     def expiring_ms(self, key: EntryKey) -> int | None:
         """Returns when a queued entry expires. None if it no longer expires, or if it only holds operation ids.

@@ -8,7 +8,6 @@ slot of a particular host (`docs/decisions/runtime/job-records.md`).
     task            `ScheduledCall`, `TaskList`, and the `Source` protocol
     scheduler       due times; routes changed entries to the other components
     call_queue      the source of calls; `messages` has the source of messages
-    keyed_heap      the priority queue of due calls, ready jobs and retries
     ownership       which node runs a queue; `witnesses` confirms that an owner is missing
     dispatcher      in-flight limits and the start of tasks; `parking` holds the task lists that must wait
     retry           the retry decision; `attempts` counts failures and isolates poison tasks

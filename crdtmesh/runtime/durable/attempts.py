@@ -13,9 +13,9 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 
 SUSPECT_LOSSES: Final = 2

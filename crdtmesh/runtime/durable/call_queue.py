@@ -4,11 +4,11 @@ from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
@@ -129,7 +129,7 @@ class CallQueue:
             due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
             if due_ms > now_ms:  # it was queued too early, by a wrong clock that has since been corrected
                 self.remove(key)
-                self._calls.schedule_at(due_ms, key)
+                self._calls.schedule_call(due_ms, key)
             elif only_own and not self._is_own(key):
                 ready.foreign.append((order_ms, key))
             else:

@@ -3,13 +3,14 @@
 A call is one replicated entry whose key contains its due time. The calls that a turn requests are hidden entries next
 to its actor's state (`runtime.state.durable_calls`), and clients' calls are in the system `_mesh`. Every node keeps the
 due times of all calls in a heap, which is filled from the keys at startup and costs nothing until the first call is
-due. Cron schedules, projections and retention put their own keys into the same heap.
+due. Cron schedules, projections and retention have a second heap, because they queue one key for several times.
 """
 
 from collections.abc import Iterable, Iterator
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from typing import Any, Final
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, decode
@@ -67,8 +68,10 @@ class ScheduledCalls:
         self._run = run
         self._last = 0
         self._again: list[tuple[int, EntryKey]] = []
-        self._due = [(due_time_of(key), key) for key in self.stored()]
-        heapify(self._due)
+        self._due: list[tuple[int, EntryKey]] = []
+        self._calls: KeyedHeap[EntryKey] = KeyedHeap()
+        for key in self.stored():
+            self._calls.put(key, due_time_of(key))
 
     def stored(self) -> list[EntryKey]:
         """Returns the keys of all calls and jobs, without decoding them. Complexity: O(keys of the replica)."""
@@ -108,6 +111,14 @@ class ScheduledCalls:
                 return 0
         return at_ms
 
+    def schedule_call(self, at_ms: int, key: EntryKey) -> None:
+        """Sets the one time at which `due` yields a call's key, by the median of the voters' clocks."""
+        self._calls.put(key, at_ms)
+
+    def unschedule_call(self, key: EntryKey) -> None:
+        """Drops the due time of a call that has run, or was cancelled or replaced."""
+        self._calls.remove(key)
+
     def schedule_at(self, at_ms: int, key: EntryKey) -> None:
         """Schedules a key: `due` yields it once the median of the voters' clocks reaches `at_ms`."""
         heappush(self._due, (at_ms, key))
@@ -126,6 +137,10 @@ class ScheduledCalls:
         A key that is also scheduled for later is yielded again then.
         """
         for _ in range(SLICE):
+            call_ms = self._calls.next_due()
+            if call_ms is not None and call_ms <= now_ms and call_ms == self.next_ms():
+                yield self._calls.pop_due(now_ms, 1)[0]
+                continue
             if self._due and self._due[0][0] <= now_ms:
                 heap, now = self._due, now_ms
             elif self._again and self._again[0][0] <= now_ns:
@@ -138,8 +153,12 @@ class ScheduledCalls:
             yield key
 
     def next_ms(self) -> int | None:
-        """Returns the earliest time in the heap of due times, in Unix milliseconds; None if the heap is empty."""
-        return self._due[0][0] if self._due else None
+        """Returns the earliest due time in Unix milliseconds, or None if nothing is scheduled."""
+        call_ms = self._calls.next_due()
+        if not self._due:
+            return call_ms
+        other_ms, _ = self._due[0]
+        return other_ms if call_ms is None else min(call_ms, other_ms)
 
     def next_ns(self) -> int | None:
         """Returns the earliest monotonic time that was set with `schedule_after`; None if there is none."""

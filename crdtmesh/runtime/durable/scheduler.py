@@ -268,6 +268,7 @@ class Scheduler:
         is_stored = self._kernel.replica.peek(key) is not None
         self.index.changed(key, is_stored=is_stored)
         if not is_stored:
+            self.schedules.unschedule_call(key)
             self._deferred.discard(key)
             self._queue.remove(key)
             self._dispatcher.closed(key)
@@ -277,7 +278,7 @@ class Scheduler:
                 self._arm()
             return
         due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms, has_old_nodes=not self._kernel.records_owners)
-        self.schedules.schedule_at(due_ms, key)
+        self.schedules.schedule_call(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
             self._arm()
 

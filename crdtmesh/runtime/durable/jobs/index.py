@@ -9,9 +9,9 @@ import sys
 from collections import Counter
 from collections.abc import Collection, Iterator
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.runtime.address import declared_as
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.work_counts import WorkCount
 

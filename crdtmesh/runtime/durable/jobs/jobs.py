@@ -20,6 +20,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey, TicketEvent
 from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.runtime.address import ActorAddress
@@ -34,7 +35,6 @@ from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind,
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId

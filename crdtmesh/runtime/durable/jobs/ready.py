@@ -4,8 +4,8 @@ import enum
 from collections.abc import Collection, Iterable
 from typing import Any
 
+from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
 
 
 class Lane(enum.IntEnum):

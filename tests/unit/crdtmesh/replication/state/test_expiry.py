@@ -88,7 +88,7 @@ def test_second_node_removes_the_entry_if_the_first_does_not() -> None:
     mesh.drain()
     mesh.advance(10)
     first = next(name for name in "abc" if mesh[name].replica._quorum.voters.rank(LIST) == 0)
-    mesh[first].replica._expiry._queue.clear()
+    mesh[first].replica._expiry._queue.remove(LIST)
     mesh.advance(GRACE_S)
     mesh.drain()
     assert {0} == set(removed(mesh).values())
@@ -192,7 +192,7 @@ def test_waiting_for_an_unreachable_voter_costs_nothing_between_checks() -> None
     expired_in_a_cut(mesh)
     mesh.advance(0.1)
     expiry = mesh["b"].replica._expiry
-    assert [] == expiry._queue
+    assert 0 == len(expiry._queue)
     assert mesh.wall_ms < mesh["b"].replica._polls.due_ms < NEVER_DUE_MS
 
 
@@ -440,6 +440,15 @@ def test_entry_with_the_longest_allowed_key_expires() -> None:
     assert [None] * 3 == mesh.values(key)
     with pytest.raises(LimitExceeded):
         put(mesh, "a", "milk", 60, key=key._replace(key="k" * (KEY_BYTES_MAX + 1)))
+
+
+def test_entry_leaves_the_queue_of_every_node_when_its_expiry_is_removed() -> None:
+    mesh = connected("a", "b")
+    put(mesh, "a", "milk", 86_400)
+    mesh.drain()
+    put(mesh, "a", "milk", 0)
+    mesh.drain()
+    assert [0, 0] == [len(mesh[name].replica._expiry._queue) for name in "ab"]
 
 
 def test_the_queue_does_not_grow_with_updates() -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.common.levels import LOCAL
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -307,3 +308,13 @@ def test_hung_durable_call_times_out_on_time_although_it_was_dispatched_after_ot
     node.advance(1)
     host.take()
     assert [hung.number] == host.cancelled
+
+
+def test_replaced_call_leaves_the_heap_of_due_times() -> None:
+    node = Node()
+    node.connect(definition(ECHO))
+    for days in (1, 2, 3):
+        extra = later(node, days * 86_400_000)._replace(metadata={CALL_ID_METADATA: "reminder"})
+        assert node.reply(node.call(ECHO, "echo", extra=extra))
+
+    assert extra.scheduled_ms == node.runtime._scheduler.schedules.next_ms()

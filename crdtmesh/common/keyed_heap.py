@@ -1,4 +1,4 @@
-"""A priority queue with removal by key, for the ready queues and the retry times of calls and jobs."""
+"""A priority queue with removal by key, for items that may be cancelled or replaced long before they are due."""
 
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush

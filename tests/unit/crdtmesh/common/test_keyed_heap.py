@@ -2,7 +2,7 @@
 
 import random
 
-from crdtmesh.runtime.durable.keyed_heap import KeyedHeap
+from crdtmesh.common.keyed_heap import KeyedHeap
 
 
 def test_heap_agrees_with_a_sorted_dict_when_keys_are_removed_and_put_again():
