@@ -5,7 +5,7 @@ cluster's name and secret, so two meshes that share a gossip network never repli
 id, which is new for each run. Optional flags follow:
 
 - `;r=1`: the node's disk has failed.
-- `;b=1`, `;k=1`, `;w=1`, `;o=1`: abilities that earlier versions lack.
+- `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
 """
 
@@ -21,7 +21,13 @@ TAG: Final = "mesh"
 # Serf limits a member's metadata to 512 bytes, and the operator's own tags need part of that.
 TAG_SIZE_BYTES_MAX: Final = 200
 VERSION: Final = "1"
-_ABILITIES: Final = {"b": Ability.BALLOTS, "k": Ability.CALLS, "w": Ability.WORK, "o": Ability.OWNERSHIP}
+_ABILITIES: Final = {
+    "b": Ability.BALLOTS,
+    "k": Ability.CALLS,
+    "w": Ability.WORK,
+    "o": Ability.OWNERSHIP,
+    "t": Ability.RELEASE_0_3,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

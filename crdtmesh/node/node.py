@@ -262,7 +262,6 @@ class Node:
                     self._voters,
                     self._links,
                     bootstrapper=self._bootstrapper,
-                    announcer=self._announcer,
                 ),
             ],
             work=[WorkStatus(**row._asdict()) for row in work.rows],

@@ -11,7 +11,6 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.edge.grpc_api.cluster import PeerSilent, TypeUnclear
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.links import LinkManager
-from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
@@ -140,7 +139,6 @@ def warnings_of(
     manager: LinkManager,
     *,
     bootstrapper: Bootstrapper,
-    announcer: Announcer,
 ) -> Iterator[str]:
     """Yields the warnings that are evaluated on each `status` request."""
     used, most = descriptors()
@@ -156,15 +154,9 @@ def warnings_of(
     for name, trouble in manager.troubles().items():
         if not membership.is_suspect(name):  # if it fails gossip too, its link port is not the cause
             yield Condition.NO_LINK.says(name=name, trouble=trouble)
-    told: set[str] = set()
-    for condition, older in (
-        (Condition.OLD_VOTER, announcer.awaits),
-        (Condition.OLD_AND_FORGETFUL, announcer.forgetful),
-        (Condition.OLD_AND_IDLE, announcer.idle),
-        (Condition.OLD_AND_UNFENCED, announcer.unfenced),
-    ):
-        yield from (condition.says(name=name) for name in older if name not in told)
-        told |= {*older}
+    gate = engine.runtime.gate
+    older = Condition.OLDER_AFTER_UPGRADE if gate.is_open else Condition.OLDER_VERSION
+    yield from (older.says(name=name) for name in gate.older)
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
     if bootstrapper.values_yielded:

@@ -6,6 +6,7 @@ abilities in its gossip tag (`crdtmesh.node.mesh_tag`). For an absent node they 
 """
 
 import enum
+from collections.abc import Sequence
 from typing import Final
 
 
@@ -23,7 +24,37 @@ class Ability(enum.Enum):
 
     See `durable.ownership` and `turns.task_pins`.
     """
+    RELEASE_0_3 = "0.3"
+    """The node supports the features that version 0.3.0 added. See `FeatureGate`."""
 
 
 ABILITIES: Final = frozenset(Ability)
 """All abilities, since this version supports every one of them."""
+
+
+class FeatureGate:
+    """Holds back the features that version 0.2.0 lacks until all members, present or absent, support them.
+
+    A feature is refused where its request enters, with the message of `refusal`. Code that reads stored data or a
+    peer's message does not consult the gate, because the writer's gate may have opened first.
+
+    Attributes:
+        older: the sorted names of the members that are not known to support the features.
+        is_latched: the whole mesh has supported the features, so the gate stays open whatever `older` says.
+    """
+
+    def __init__(self) -> None:
+        self.older: Sequence[str] = ()
+        self.is_latched = False
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the features may be used."""
+        return self.is_latched or not self.older
+
+    def refusal(self, feature: str) -> str | None:
+        """Returns the message with which to refuse a request for `feature`, or None if the gate is open."""
+        if self.is_open:
+            return None
+        names = ", ".join(repr(name) for name in self.older)
+        return f"{feature} needs version 0.3.0 on all nodes: upgrade {names}, or use crdtmesh members remove"

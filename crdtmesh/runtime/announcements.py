@@ -41,8 +41,13 @@ def is_entry_key(key: EntryKey) -> bool:
     return key.system == MESH_SYSTEM and key.type_name == ANNOUNCEMENT_TYPE and key.key.isprintable()
 
 
-def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) -> Operation:
-    """Returns the operation that announces a node's actors and the topics that its clients subscribe to."""
+def announcement(
+    start_id: bytes, offers: Offers, topics: Sequence[Topic] = (), *, is_latched: bool = False
+) -> Operation:
+    """Returns the operation that announces a node's actors and the topics that its clients subscribe to.
+
+    `is_latched` records that the node's `FeatureGate` is open permanently.
+    """
     actors: list[PlainValue] = [
         [
             offer.address.system,
@@ -79,6 +84,8 @@ def announcement(start_id: bytes, offers: Offers, topics: Sequence[Topic] = ()) 
         entry["retries"] = retries
     if topics:
         entry["topics"] = [list(topic) for topic in topics]
+    if is_latched:
+        entry["latched"] = Ability.RELEASE_0_3.value
     return Operation("set", (entry,))
 
 
@@ -89,6 +96,7 @@ class _Entry(NamedTuple):
     offers: Offers
     topics: tuple[Topic, ...]
     abilities: frozenset[Ability]
+    is_latched: bool
 
 
 class Announcements:
@@ -129,6 +137,11 @@ class Announcements:
         entry = self._entries.get(node)
         return entry is not None and entry.abilities == ABILITIES
 
+    @property
+    def is_latched(self) -> bool:
+        """Whether any node has announced that its `FeatureGate` is open permanently."""
+        return any(entry.is_latched for entry in self._entries.values())
+
     def without_ballots(self, nodes: Iterable[str]) -> list[str]:
         """Returns the given nodes that are not known to support Paxos ballots, sorted."""
         return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
@@ -137,10 +150,9 @@ class Announcements:
         """Returns the sorted names of the other nodes that lack a feature, because their version is too old.
 
         Such nodes might drop or misread the feature's data. The check covers live nodes, absent voters, and
-        absent non-voters (`abstaining`) that have announced actors.
+        absent non-voters (`abstaining`) that have an announcement. Removing a node clears its announcement.
         """
-        offering = {node for node, entry in self._entries.items() if entry.offers}
-        concerned = {*self._live, *voters, *offering.intersection(abstaining)} - {self._node}
+        concerned = {*self._live, *voters, *(self._entries.keys() & abstaining)} - {self._node}
         return sorted(node for node in concerned if not self._is_able(node, ability))
 
     def _is_able(self, node: str, ability: Ability) -> bool:
@@ -247,4 +259,4 @@ def _read(value: Any) -> _Entry | None:
     if not isinstance(start, str):
         return None
     abilities = frozenset(ability for ability in Ability if value.get(ability.value) is True)
-    return _Entry(start, offers, topics, abilities)
+    return _Entry(start, offers, topics, abilities, is_latched=value.get("latched") == Ability.RELEASE_0_3.value)

@@ -62,6 +62,7 @@ class Runtime:
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
         instances: resolves addresses to actors and their templates.
+        gate: says whether all members support the features that version 0.2.0 lacks.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Runtime:
     ) -> None:
         self._kernel = Kernel(options, placement=placement, replica=replica, now_ns=now_ns)
         parts = Parts(self._kernel, encode_state)
+        self.gate = self._kernel.gate
         self.instances = parts.instances
         self._channels = parts.channels
         self._scheduler = parts.scheduler

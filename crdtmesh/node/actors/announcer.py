@@ -76,20 +76,20 @@ class Announcer:
     ) -> None:
         """Handles a change of the live members; see `Announcements.set_live`."""
         self.announcements.set_live(starts, abilities, read_only, lost)
-        self._refresh()
         self._update_features()
+        self._refresh()
         has_announced = self._has_announced or self.announcements.lists_all_abilities(self._node)
         if not has_announced and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
             self.announce()  # otherwise peers would assume an older version whenever this node is away
 
     def entry_changed(self, key: EntryKey) -> None:
         """Handles a changed entry of the replica. Only announcements and voter lists are relevant."""
-        if key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX):
+        if key == NON_VOTERS_KEY or (key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX)):
             self._update_features()
         if is_entry_key(key):
             self._read(key)
-            self._refresh()
             self._update_features()
+            self._refresh()
             if key.key == self._node and self._has_announced:
                 self._contradict()
 
@@ -97,7 +97,7 @@ class Announcer:
         """Writes the actors that this node currently offers, and the topics that its clients subscribe to."""
         self._has_announced = True
         runtime = self._engine.runtime
-        said = announcement(self._start_id, runtime.offers(), runtime.topics())
+        said = announcement(self._start_id, runtime.offers(), runtime.topics(), is_latched=runtime.gate.is_latched)
         try:
             self._engine.replica.update(entry_key(self._node), [said], ticket=None, wall_ms=self._wall_ms())
         except ReplicationError as error:
@@ -121,6 +121,19 @@ class Announcer:
         )
         self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, non_voters)
         self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
+        self._update_gate(voters, non_voters)
+
+    def _update_gate(self, voters: Collection[str], non_voters: Collection[str]) -> None:
+        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
+        gate = self._engine.runtime.gate
+        gate.older = self.announcements.without(Ability.RELEASE_0_3, voters, non_voters)
+        # A node that is alone, or not listed yet, may be about to join a mesh of older nodes.
+        members = {*voters, *non_voters}
+        has_joined = bool(voters) and self._node in members and len(members) > 1
+        if not gate.is_latched and (self.announcements.is_latched or (has_joined and not gate.older)):
+            gate.is_latched = True
+            if self._has_announced:
+                self.announce()
 
     def _contradict(self) -> None:
         """Announces this node's actors again if an announcement from before its restart has won the merge.

@@ -22,8 +22,6 @@ within a minute.
 THIS_RUN: Final = float("inf")
 """The warning is shown until its condition is known to have ended, or the node is restarted."""
 
-_UPGRADE: Final = "{name!r} runs an older version: until it is upgraded, or removed by crdtmesh members remove, "
-
 
 class _Row(NamedTuple):
     words: str
@@ -219,17 +217,11 @@ class Condition(Enum):
 
     # --- older versions
 
-    OLD_VOTER = _Row(
-        _UPGRADE + "stopping a node or a network partition may lose acknowledged calls of actors with an opaque "
-        "state, and a partition also entries whose TTL was extended; no other node is removed from the voter list",
+    OLDER_VERSION = _Row(
+        "{name!r} runs an older version: until it is upgraded, or removed by crdtmesh members remove, the features "
+        "that version 0.3.0 added wait, or are refused",
     )
-    OLD_AND_FORGETFUL = _Row(
-        _UPGRADE + "a node that is killed may lose a delayed call that an actor has just requested",
-    )
-    OLD_AND_IDLE = _Row(
-        _UPGRADE + "schedules, jobs, durable messages and histories wait, or are refused",
-    )
-    OLD_AND_UNFENCED = _Row(
-        _UPGRADE + "a pause, a restart or a partition may run a durable call, a message or a job twice, and a "
-        "consumer group delivers to one node only",
+    OLDER_AFTER_UPGRADE = _Row(
+        "{name!r} runs an older version, or has not announced its version, but this mesh already uses the features "
+        "of 0.3.0: upgrade it, or remove it by crdtmesh members remove",
     )

@@ -12,6 +12,7 @@ from typing import Any, Final
 from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
@@ -71,6 +72,7 @@ class Kernel:
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         is_missing: returns True if a majority of the voters report that they have no link to the given node. Only then
             may that node's work be taken over (`durable.witnesses`).
+        gate: says whether all members support the features that version 0.2.0 lacks.
         earlier_runs: the replica ids under which this node wrote before.
         records_owners: all nodes have `Ability.OWNERSHIP`, so the owners of task queues and jobs are stored. Until
             then, each node computes the owners from the list of members.
@@ -92,6 +94,7 @@ class Kernel:
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.records_owners = False
         self.is_missing: Callable[[str], bool] = lambda _: False
+        self.gate: Final = FeatureGate()
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of

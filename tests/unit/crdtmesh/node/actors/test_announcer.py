@@ -70,7 +70,7 @@ async def test_what_the_node_offers_is_written_with_its_start(bench: Bench) -> N
     _announcer(bench).announce()
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -100,7 +100,7 @@ async def test_node_overrides_an_earlier_run_whose_clock_was_ahead(bench: Bench)
     announcer.entry_changed(entry_key("a"))
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
 
 
@@ -130,67 +130,6 @@ def _voters(bench: Bench, announcer: Announcer, *names: str) -> None:
     announcer.entry_changed(voters_key(MESH_SYSTEM))
 
 
-async def test_ballots_are_used_while_no_voter_is_of_an_older_version(bench: Bench) -> None:
-    announcer = _announcer(bench)
-    state_access = bench.engine.runtime._turns.state_access
-    _voters(bench, announcer, "a", "b")
-    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.BALLOTS}})
-    assert ["b"] == announcer.awaits
-    assert not state_access.has_ballots
-
-    announcer.members_changed({"a": "00", "b": "02"})
-    assert [] == announcer.awaits
-    assert state_access.has_ballots
-
-
-async def test_voter_that_was_of_an_older_version_when_it_went_away_is_waited_for(bench: Bench) -> None:
-    announcer = _announcer(bench)
-    said: Any = announcement(OTHER, [CART]).arguments[0]
-    older = {name: value for name, value in said.items() if name != "ballots"}
-    bench.engine.replica.update(entry_key("b"), [Operation("set", (older,))], ticket=None, wall_ms=2_000)
-    announcer.entry_changed(entry_key("b"))
-    _voters(bench, announcer, "a", "b")
-    assert ["b"] == announcer.awaits
-    _offer_of_b(bench)
-    announcer.entry_changed(entry_key("b"))
-    assert [] == announcer.awaits
-
-
-async def test_voter_that_is_away_and_never_said_that_it_compares_ballots_is_waited_for(bench: Bench) -> None:
-    announcer = _announcer(bench)
-    _voters(bench, announcer, "a", "b")
-    assert ["b"] == announcer.awaits
-    announcer.members_changed({"a": "00", "b": "01"})
-    assert [] == announcer.awaits
-
-
-async def test_outbox_calls_are_embedded_once_all_hosting_nodes_support_them(bench: Bench) -> None:
-    said: Any = announcement(OTHER, [CART]).arguments[0]
-    older = {name: value for name, value in said.items() if name != "calls"}
-    bench.engine.replica.update(NON_VOTERS_KEY, [Operation("add", ("laptop",))], ticket=None, wall_ms=500)
-    bench.engine.replica.update(entry_key("laptop"), [Operation("set", (older,))], ticket=None, wall_ms=500)
-    announcer = _announcer(bench)
-    _voters(bench, announcer, "a")
-    assert ["laptop"] == announcer.forgetful
-    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.CALLS}})
-    assert ["b", "laptop"] == announcer.forgetful
-    bench.engine.replica.update(entry_key("laptop"), [Operation("clear")], ticket=None, wall_ms=600)
-    announcer.entry_changed(entry_key("laptop"))
-    announcer.members_changed({"a": "00", "b": "01"})
-    assert [] == announcer.forgetful
-
-
-async def test_other_durable_work_waits_for_nodes_that_support_only_durable_calls(bench: Bench) -> None:
-    announcer = _announcer(bench)
-    kernel = bench.engine.runtime._kernel
-    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.WORK}})
-    assert (["b"], []) == (announcer.idle, announcer.forgetful)
-    assert not kernel.all_support_work
-    announcer.members_changed({"a": "00", "b": "02"}, {"b": ABILITIES})
-    assert [] == announcer.idle
-    assert kernel.all_support_work
-
-
 async def test_node_without_hosts_says_that_it_compares_ballots_when_there_are_others(bench: Bench) -> None:
     announcer = _announcer(bench)
     announcer.members_changed({"a": "00" * 16})
@@ -207,5 +146,48 @@ async def test_node_without_hosts_replaces_what_its_earlier_version_has_announce
     _announcer(bench).members_changed({"a": "00" * 16})
 
     view: Any = bench.engine.replica.read(entry_key("a"))
-    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True}
+    abilities = {"ballots": True, "calls": True, "work": True, "ownership": True, "0.3": True}
     assert {"start": "00" * 16, "actors": (), **abilities} == view.value()
+
+
+def _older_announcement(bench: Bench, node: str) -> None:
+    current: Any = announcement(OTHER, []).arguments[0]
+    older = {name: value for name, value in current.items() if name != Ability.RELEASE_0_3.value}
+    bench.engine.replica.update(entry_key(node), [Operation("set", (older,))], ticket=None, wall_ms=500)
+
+
+async def test_gate_waits_for_live_and_absent_older_members(bench: Bench) -> None:
+    gate = bench.engine.runtime.gate
+    bench.engine.replica.update(NON_VOTERS_KEY, [Operation("add", ("laptop",))], ticket=None, wall_ms=500)
+    _older_announcement(bench, "laptop")
+    announcer = _announcer(bench)
+    _voters(bench, announcer, "a", "b", "silent")
+
+    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_3}})
+    assert "upgrade 'b', 'laptop', 'silent'" in str(gate.refusal("renaming"))
+
+    announcer.members_changed(dict.fromkeys(["a", "b", "laptop", "silent"], "02"))
+    assert gate.refusal("renaming") is None
+
+
+async def test_gate_stays_open_when_a_voter_without_an_announcement_fails_and_after_a_restart(bench: Bench) -> None:
+    gate = bench.engine.runtime.gate
+    announcer = _announcer(bench)
+    announcer.members_changed({"a": "00", "b": "01"})
+    _voters(bench, announcer, "a", "b")
+
+    announcer.members_changed({"a": "00"})
+    assert gate.is_open
+
+    gate.is_latched = False
+    _announcer(bench)
+    assert gate.is_open
+
+
+async def test_gate_closes_when_a_single_node_meets_an_older_mesh(bench: Bench) -> None:
+    announcer = _announcer(bench)
+    _voters(bench, announcer, "a")
+    assert bench.engine.runtime.gate.is_open
+
+    announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_3}})
+    assert not bench.engine.runtime.gate.is_open

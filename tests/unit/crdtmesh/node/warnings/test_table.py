@@ -25,8 +25,8 @@ def told(source: str) -> Iterator[tuple[str, set[str]]]:
 def test_each_warning_is_raised_with_its_fields() -> None:
     found = [each for path in NODE.rglob("*.py") for each in told(path.read_text())]
     # For these warnings, the caller picks one of several and passes the fields of all of them.
-    chosen = {"OLD_VOTER", "OLD_AND_FORGETFUL", "OLD_AND_IDLE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
-    chosen |= {"OLD_AND_UNFENCED", "WORK_STUCK", "WORK_WITHOUT_HOST"}
+    chosen = {"OLDER_VERSION", "OLDER_AFTER_UPGRADE", "CERTIFICATE_ENDS", "CERTIFICATE_ENDED"}
+    chosen |= {"WORK_STUCK", "WORK_WITHOUT_HOST"}
     assert {row.name for row in Condition} == {name for name, _ in found} | chosen
     for name, facts in found:
         expected = {field for _, field, _, _ in string.Formatter().parse(Condition[name].words) if field}
