@@ -118,8 +118,7 @@ class QuorumWrites:
             if index < len(claims):
                 batch.refused.setdefault(claims[index], {})[peer] = None
         if accepted.refused:
-            batch.widen_ns = None  # ask all voters now, because those not yet asked may still form a quorum
-            self._ask(batch)
+            self._ask_all(batch)
         self._complete_ready(batch)
 
     def on_refused(self, peer: str, number: int) -> None:
@@ -149,6 +148,8 @@ class QuorumWrites:
         if batch is not None:
             batch.is_own_done = True
             self._ballots.apply_own_promises(batch)
+            if batch.refused:
+                self._ask_all(batch)
             self._complete_ready(batch)
 
     def own_failed(self, number: int, reason: str) -> None:
@@ -238,6 +239,11 @@ class QuorumWrites:
         peers = self._choice.peers(batch.shard.system, batch.waiters, batch.asked, batch.acks, is_wide=is_wide)
         for peer in peers:
             self._sender.confirm(peer, batch)
+
+    def _ask_all(self, batch: Batch) -> None:
+        """Asks all voters after a refusal, because the voters that were asked so far cannot decide the write."""
+        batch.widen_ns = None
+        self._ask(batch)
 
     def _complete_ready(self, batch: Batch) -> None:
         """Completes the calls that enough voters have confirmed, and fails those that a higher ballot has preempted.

@@ -62,6 +62,23 @@ def test_write_takes_effect_although_one_of_three_voters_promised_a_higher_ballo
     assert "write" in mesh["a"].committed
 
 
+def test_write_that_its_own_node_refuses_is_decided_without_waiting() -> None:
+    mesh = voting("abc")
+    first = promised(mesh, "a", "first")
+    cut(mesh, "a", "bc")
+    mesh.prepare("a", PRICE, ticket="second")
+    mesh.drain()
+    mesh.restart("a")  # only its own promise of the higher ballot remains
+    mesh.connect_all()
+    mesh.settle()
+    assert first < mesh["a"].replica._quorum.promises.of(PRICE)
+
+    mesh.write_under("a", PRICE, first, price(1), ticket="write")
+    mesh.drain()
+
+    assert "write" in mesh["a"].committed
+
+
 def test_write_is_preempted_if_only_an_unreachable_voter_could_break_the_tie() -> None:
     """Of four voters two confirm, one has promised a higher ballot that nobody uses, and one has left permanently."""
     mesh = voting("abcd")
