@@ -48,10 +48,18 @@ def nothing_lost(actor_history: ActorHistory, history: History, finals: Finals) 
     ]
 
 
-def _retried_after_expiry(actor_history: ActorHistory) -> set[int]:
-    """Returns the calls that ran again when, by the clock of their node, their operation id had expired."""
+def _retried_after_expiry(actor_history: ActorHistory, history: History) -> set[int]:
+    """Returns the calls that ran again at a node that started under a wrong clock, by which their id had expired.
+
+    A node that was already running has no excuse, because its monotonic clock shows that the time has jumped.
+    """
     first_ms = {run.call_number: run.wall_ms for run in reversed(actor_history.runs)}
-    return {run.call_number for run in actor_history.runs if run.wall_ms - first_ms[run.call_number] >= OPERATION_ID_MS}
+    return {
+        run.call_number
+        for run in actor_history.runs
+        if run.wall_ms - first_ms[run.call_number] >= OPERATION_ID_MS
+        and history.started_under_wrong_clock(run.node, run.began_ns)
+    }
 
 
 def nothing_invented(actor_history: ActorHistory, history: History, finals: Finals) -> list[str]:
@@ -59,11 +67,10 @@ def nothing_invented(actor_history: ActorHistory, history: History, finals: Fina
 
     A refused call may be in a losing sibling, because calls are refused when their activation is preempted.
     """
-    del history
     failures = []
     refused = {call.number for call in actor_history.calls if call.outcome is Outcome.FAILED}
     # With two voters, one wrong clock is half of the clocks, and may expire an operation id before its retry.
-    expired = _retried_after_expiry(actor_history) if len(finals) <= 2 else set()
+    expired = _retried_after_expiry(actor_history, history) if len(finals) <= 2 else set()
     for node, actors in finals.items():
         for name, stored in actors.items():
             if name == CHIME:

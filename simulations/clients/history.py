@@ -24,6 +24,9 @@ WRITTEN_NS: Final = 10 * SECOND_NS
 A slow transaction takes 2 s, and a failed transaction is followed by a restart within 5 s.
 """
 
+# More than a clock can drift during a run, so only a jump or a long freeze makes a clock wrong.
+WRONG_CLOCK_MS: Final = 60_000
+
 
 class Outcome(enum.StrEnum):
     """What a client knows about its call."""
@@ -228,6 +231,7 @@ class History:
         ended_ns: when the final states were taken.
         clocks_erred: a wall clock was wrong for a while.
         clocks_jumped: a wall clock jumped backwards or far ahead.
+        starts_under_wrong_clock: (node, time) of each start while that machine's wall clock was far off.
         watches: all watches, in order of their start.
         stops: the requests to stop an actor, in order of their start.
         restored: one record for each start of a node from a backup.
@@ -243,6 +247,7 @@ class History:
     ended_ns: int = 0
     clocks_erred: bool = False
     clocks_jumped: bool = False
+    starts_under_wrong_clock: list[tuple[str, int]] = field(default_factory=list)
     watches: list[WatchRecord] = field(default_factory=list)
     stops: list[StopRecord] = field(default_factory=list)
     restored: list[Restored] = field(default_factory=list)
@@ -250,9 +255,16 @@ class History:
     answers: list[ProbeAnswer] = field(default_factory=list)
     runs: dict[str, list[tuple[int, int | None]]] = field(default_factory=dict)
 
-    def started(self, node: str, now_ns: int) -> None:
-        """Records that a node's process has started."""
+    def started(self, node: str, now_ns: int, *, clock_error_ms: int = 0) -> None:
+        """Records that a node's process has started, and how far its wall clock was from the true time."""
         self.runs.setdefault(node, []).append((now_ns, None))
+        if abs(clock_error_ms) > WRONG_CLOCK_MS:
+            self.starts_under_wrong_clock.append((node, now_ns))
+
+    def started_under_wrong_clock(self, node: str, at_ns: int) -> bool:
+        """Returns whether the node's process that was running at this time had started under a wrong clock."""
+        started_ns = max(start_ns for start_ns, _ in self.runs[node] if start_ns <= at_ns)
+        return (node, started_ns) in self.starts_under_wrong_clock
 
     def ended(self, node: str, now_ns: int) -> None:
         """Records that a node's process has ended."""

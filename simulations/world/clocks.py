@@ -39,6 +39,10 @@ class MachineClock:
             return self._frozen_ms
         return WALL_BASE_MS + self._offset_ms + self.monotonic_ns() // MILLISECOND_NS
 
+    def error_ms(self) -> int:
+        """Returns how far the wall clock is ahead of the true time; negative if it is behind."""
+        return self.wall_ms() - WALL_BASE_MS - self._scheduler.now_ns // MILLISECOND_NS
+
     def latest_ms(self) -> int:
         """Returns the highest time that the wall clock has shown so far."""
         self._latest_ms = max(self._latest_ms, self.wall_ms())

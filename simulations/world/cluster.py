@@ -243,7 +243,7 @@ class Cluster:
         if machine.damage in REFUSED_DAMAGES:
             self.failed(f"{name} started on a disk with {machine.damage}")
         self.trace.note("start", name, machine.starts)
-        self.history.started(name, self.scheduler.now_ns)
+        self.history.started(name, self.scheduler.now_ns, clock_error_ms=machine.clock.error_ms())
         if machine.damage == "backup_restored":
             self.history.restored.append(Restored(name, machine.backed_up_ns, applied_of(node.replica, SYSTEM)))
         machine.damage = ""
