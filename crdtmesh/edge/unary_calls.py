@@ -17,7 +17,6 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallerId, CallExtra, CallFailure, ReplyColumns
-from crdtmesh.runtime.refusals import for_caller
 
 _LOG: Final = logging.getLogger("crdtmesh.edge")
 
@@ -42,7 +41,7 @@ class PendingCalls:
         for call, type_url, payload in zip(columns.ids, columns.type_urls, columns.payloads, strict=True):
             self._wake(call, (NO_PAYLOAD if type_url == STATE_REPEATED else type_url, payload))
         for failure in columns.failures:
-            self._wake(failure.id, for_caller(failure))
+            self._wake(failure.id, failure)
 
     async def invoke(
         self,

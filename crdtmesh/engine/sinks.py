@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from crdtmesh.engine.action_times import ActionTimes
 from crdtmesh.engine.ports import CallerSink, Counters, HostSink, SubscriberSink
 from crdtmesh.runtime.messages import CallerId, HostId, Outgoing, ReplyColumns
+from crdtmesh.runtime.refusals import for_caller
 
 
 class Sinks:
@@ -16,7 +17,7 @@ class Sinks:
         counters: counts calls and their failures.
 
     Attributes:
-        callers: receive replies.
+        callers: receive replies, with failures already converted by `for_caller`.
         hosts: receive turns.
         subscribers: receive the messages of topics.
     """
@@ -42,6 +43,8 @@ class Sinks:
                 sink.deliver_turns(turns)
         for caller, replies in outgoing.callers:
             self._count(replies)
+            if replies.failures:
+                replies.failures = [for_caller(failure) for failure in replies.failures]
             if (receiver := self.callers.get(caller)) is not None:
                 receiver.deliver_replies(replies)
         for subscriber, published in outgoing.messages:

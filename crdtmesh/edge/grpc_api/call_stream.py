@@ -29,7 +29,6 @@ from crdtmesh.runtime.messages import (
     CallFailure,
     ReplyColumns,
 )
-from crdtmesh.runtime.refusals import for_caller
 from crdtmesh.wire.columns import BoundNames, MalformedBatch, NameBinder, bound, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
@@ -145,7 +144,7 @@ class CallStream:
             columns.type_urls += more.type_urls
             columns.payloads += more.payloads
             columns.failures += more.failures
-        failures = [failure_to_proto(for_caller(failure)) for failure in columns.failures]
+        failures = [failure_to_proto(failure) for failure in columns.failures]
         if len(failures) > 1:
             # The last group of failures is sent with the first results.
             *before, last = cuts_by_size([failure.ByteSize() for failure in failures])

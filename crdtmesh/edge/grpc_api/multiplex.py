@@ -17,14 +17,24 @@ import grpc.aio
 from crdtmesh.edge.grpc_api.context import CallerContext
 from crdtmesh.edge.grpc_api.pump import Pump
 from crdtmesh.edge.grpc_api.shortcuts import each, passed
-from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, Take
+from crdtmesh.edge.grpc_api.state_fast_path import Answers, StateFastPath, Take, failure_response
 from crdtmesh.edge.grpc_api.tasks import companion
+from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.wire.columns import MalformedBatch, bound, check_handle, check_names, column, cuts, cuts_by_size
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2_grpc
 
 IN_FLIGHT_MAX: Final = 1_024
 """The limit of concurrent calls on one stream. Each has a task of about 5 KiB. Further calls are read later."""
+
+LONG_POLLS_MAX: Final = 100_000
+"""The limit of long polls on one stream: one for each job that a mesh can store. Further polls are refused.
+
+Long polls do not count toward `IN_FLIGHT_MAX`, because the client's other calls would then wait until jobs end.
+"""
+
+_LONG_POLL_METHOD: Final = "crdtmesh.v1.Actors/Job"
 
 APART_CALLS_MIN: Final = 32
 """After this many batched calls, if they are at least half of those in flight, reading yields to the event loop.
@@ -85,6 +95,7 @@ class _UnaryStream:
         self._heads_size = 0
         self._taken = 0  # batched calls since reading last yielded to the event loop
         self._tasks: dict[int, asyncio.Task[None]] = {}
+        self._long_polls: set[int] = set()
         self._is_done = asyncio.Event()
         self._states = None if open_states is None else open_states(self._send)
 
@@ -93,7 +104,7 @@ class _UnaryStream:
             await self._context.write(pb.UnaryAnswers(takes_columns=True))
             async with companion(self._pump.run()) as writer:
                 await each(requests, self._take)
-                await self._settled(0)
+                await self._until(lambda: not self._count and not self._long_polls)
                 self._flush()
                 self._pump.end()
                 await writer
@@ -107,8 +118,8 @@ class _UnaryStream:
 
     @property
     def _count(self) -> int:
-        """The number of calls in flight."""
-        return len(self._tasks) + (0 if self._states is None else len(self._states))
+        """The number of calls in flight, without long polls."""
+        return len(self._tasks) - len(self._long_polls) + (0 if self._states is None else len(self._states))
 
     def _take(self, message: pb.UnaryCalls) -> Awaitable[None] | None:
         for head in message.heads:
@@ -158,21 +169,29 @@ class _UnaryStream:
             raise MalformedBatch(f"call {number} is already in flight")
 
     def _begin(self, call: pb.UnaryCall) -> None:
+        if call.method.endswith(_LONG_POLL_METHOD):
+            if len(self._long_polls) >= LONG_POLLS_MAX:
+                message = f"a client can wait for at most {LONG_POLLS_MAX} jobs at a time"
+                failure = CallFailure(call.id, ErrorCode.LIMIT_REACHED, Outcome.NOT_APPLIED, message)
+                self._tell(failure_response(failure))
+                return
+            self._long_polls.add(call.id)
         task = self._tasks[call.id] = asyncio.create_task(self._serve(call))
         task.add_done_callback(partial(self._served, call.id))
 
     async def _room(self) -> None:
         await self._pump.room()
-        await self._settled(IN_FLIGHT_MAX - 1)
+        await self._until(lambda: self._count < IN_FLIGHT_MAX)
 
-    async def _settled(self, count: int) -> None:
-        """Waits until at most `count` calls are in flight."""
-        while self._count > count:
+    async def _until(self, is_reached: Callable[[], bool]) -> None:
+        """Waits for a condition that can only become true when a call ends."""
+        while not is_reached():
             self._is_done.clear()
             await self._is_done.wait()
 
     def _served(self, number: int, task: asyncio.Task[None]) -> None:
         del self._tasks[number]
+        self._long_polls.discard(number)
         self._is_done.set()
         if not task.cancelled() and (error := task.exception()) is not None:
             message = "a unary call failed by a fault of the node"
@@ -200,7 +219,7 @@ class _UnaryStream:
     def _tell(self, answer: pb.UnaryAnswer) -> None:
         """Sends a response together with the others of this loop iteration, or at once if no other call is open."""
         self._answers.append(answer)
-        if self._count <= 1:
+        if self._count + len(self._long_polls) <= 1:
             self._flush()
         elif len(self._answers) == 1:
             asyncio.get_running_loop().call_soon(self._flush)

@@ -67,7 +67,7 @@ class Shortcuts(shortcuts_pb2_grpc.ShortcutsServicer):
         except OSError as error:
             logs.event(_LOG, logging.WARNING, "shortcuts.unavailable", path=str(path), reason=str(error))
         else:
-            self._path = os.fspath(path)
+            self._path = os.fspath(path.absolute())  # clients have other working directories
 
     def stop(self) -> None:
         """Stops accepting connections. The connections of streams end with their calls."""

@@ -179,7 +179,9 @@ class StateFastPath:
             if self._waiting.pop(number, None) is None:
                 continue
             if failure:
-                answers.others.append(_failed(CallFailure(number, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, failure)))
+                answers.others.append(
+                    failure_response(CallFailure(number, ErrorCode.STORAGE_FAILED, Outcome.UNKNOWN, failure))
+                )
             else:
                 answers.ids.append(number)
                 answers.responses.append(response)
@@ -309,7 +311,7 @@ class StateFastPath:
                 answers.responses.append(finish(kind, payload))
         for failure in columns.failures:
             if self._waiting.pop(failure.id, None) is not None:
-                answers.others.append(_failed(failure))
+                answers.others.append(failure_response(failure))
         self._tell(answers)
 
 
@@ -327,7 +329,8 @@ def _no_finish(kind: str, payload: bytes) -> bytes:
     raise AssertionError((kind, payload))  # the runtime never replies to a read
 
 
-def _failed(failure: CallFailure) -> shortcuts_pb2.UnaryAnswer:
+def failure_response(failure: CallFailure) -> shortcuts_pb2.UnaryAnswer:
+    """Returns the response of a multiplexed call that has failed."""
     return shortcuts_pb2.UnaryAnswer(
         id=failure.id,
         status=STATUS[failure.code].value[0],

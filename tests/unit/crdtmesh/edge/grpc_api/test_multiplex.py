@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
@@ -20,12 +21,20 @@ from crdtmesh.edge.grpc_api.errors import abort
 from crdtmesh.edge.grpc_api.multiplex import APART_CALLS_MIN, IN_FLIGHT_MAX, PIECE_BYTES_MAX, _UnaryStream
 from crdtmesh.edge.grpc_api.server import GrpcServer, Service
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.sdk.errors import CallError, CallTimeout, ConnectionLost, Forbidden, InvalidRequest, MailboxFull
+from crdtmesh.sdk.errors import (
+    CallError,
+    CallTimeout,
+    ConnectionLost,
+    Forbidden,
+    InvalidRequest,
+    LimitReached,
+    MailboxFull,
+)
 from crdtmesh.sdk.transport import multiplex
 from crdtmesh.sdk.transport.multiplex import CALLS_AT_ONCE, Parts, UnaryStream
 from crdtmesh.sdk.transport.unary import STREAMED_BYTES_MAX, STREAMED_FROM, UnaryCalls
 from crdtmesh.wire.framed import MESSAGE_SIZE_BYTES_MAX
-from crdtmesh.wire.gen.crdtmesh.v1 import shortcuts_pb2, state_pb2_grpc
+from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc, shortcuts_pb2, state_pb2_grpc
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2 as pb
 
 
@@ -53,6 +62,17 @@ class Words(state_pb2_grpc.StateServicer):
         return pb.GetStateResponse(found=True, token="x" * int(word[1:]) if word.startswith("x") else word)
 
 
+class SlowJobs(actors_pb2_grpc.ActorsServicer):
+    """A fake `Actors` service whose jobs end when the test says so."""
+
+    def __init__(self) -> None:
+        self.have_ended = asyncio.Event()
+
+    async def Job(self, request: Any, context: Any) -> Any:  # noqa: N802
+        await self.have_ended.wait()
+        return actors_pb2.JobState(phase="done")
+
+
 class Contract:
     """A fake user service that accepts every method."""
 
@@ -67,9 +87,10 @@ class Contract:
 
 
 class Served:
-    def __init__(self, server: GrpcServer, words: Words, calls: UnaryCalls) -> None:
+    def __init__(self, server: GrpcServer, words: Words, jobs: SlowJobs, calls: UnaryCalls) -> None:
         self.server = server
         self.words = words
+        self.jobs = jobs
         self.calls = calls
 
     async def get(self, word: str, *, timeout_s: float = 5, **options: Any) -> str:
@@ -81,14 +102,16 @@ class Served:
 async def served(request: pytest.FixtureRequest) -> AsyncIterator[Served]:
     words = Words()
     service = Service("crdtmesh.v1.State", lambda server: state_pb2_grpc.add_StateServicer_to_server(words, server))
-    server = GrpcServer([service], on_rejected=lambda *_: None, access=Access("home"), changing=Contract())
+    jobs = SlowJobs()
+    actors = Service("crdtmesh.v1.Actors", partial(actors_pb2_grpc.add_ActorsServicer_to_server, jobs))
+    server = GrpcServer([service, actors], on_rejected=lambda *_: None, access=Access("home"), changing=Contract())
     with tempfile.TemporaryDirectory(prefix="many") as folder:
         await server.start(host="127.0.0.1", port=0, socket_path=Path(folder) / "n.sock")
         if request.param == "elsewhere":
             server._shortcuts._path = ""  # as for programs on other machines
         async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
             calls = UnaryCalls(channel)
-            served = Served(server, words, calls)
+            served = Served(server, words, jobs, calls)
             for _ in range(STREAMED_FROM):
                 await served.get("first")
             assert calls._opening is not None
@@ -107,6 +130,24 @@ async def test_calls_switch_to_the_stream_after_the_first_few(served: Served) ->
     left_s = served.words.left_s[-1]
     assert left_s is not None
     assert 0 < left_s <= 5
+
+
+async def test_long_polls_have_their_own_limit_and_do_not_block_other_calls(
+    served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("crdtmesh.edge.grpc_api.multiplex.IN_FLIGHT_MAX", 2)
+    monkeypatch.setattr("crdtmesh.edge.grpc_api.multiplex.LONG_POLLS_MAX", 4)
+    poll = partial(served.calls.call, "Actors.Job", actors_pb2.JobRequest(until_end=True), timeout_s=10)
+    polls = asyncio.gather(*(poll() for _ in range(4)))
+    await asyncio.sleep(0)
+
+    with pytest.raises(LimitReached, match="at most 4 jobs"):
+        await poll()
+    assert "other" == await served.get("other")
+
+    served.jobs.have_ended.set()
+    assert ["done"] * 4 == [state.phase for state in await polls]
+    assert "done" == (await poll()).phase
 
 
 async def test_node_receives_the_first_calls_while_the_next_are_being_made(

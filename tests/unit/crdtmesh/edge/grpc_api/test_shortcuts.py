@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -80,6 +81,20 @@ async def _echoed(stream: Any, *ids: int) -> bool:
 async def _happened(event: asyncio.Event) -> None:
     async with asyncio.timeout(5):
         await event.wait()
+
+
+async def test_client_in_another_folder_bypasses_grpc_if_the_socket_path_is_relative() -> None:
+    with tempfile.TemporaryDirectory(prefix="cut") as folder, contextlib.chdir(folder):
+        served = Served(Path())
+        await served.server.start(host="127.0.0.1", port=0, socket_path=served.path)
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{served.server.port}") as channel:
+            with contextlib.chdir("/"):
+                stream = await served.open(channel)
+            assert await _echoed(stream, 1)
+            stream.cancel()
+        await served.server.stop(grace_s=0)
+
+    assert 0 == served.echo.by_grpc
 
 
 async def test_local_messages_bypass_grpc(served: Served, channel: Any) -> None:
