@@ -186,7 +186,7 @@ async def remove_member(removals: Removals, membership: Membership, name: str, *
         systems = removals.voters.replace(name) if is_forced else await removals.remove_lost(name)
     except LevelUnreached:
         majority = views.majority_view(engine.replica, views.reached(engine, removals.voters.node))
-        raise MajorityMissing(views.removal_refused(name, majority, removals.awaited_for(name))) from None
+        raise MajorityMissing(views.removal_refused(name, majority)) from None
     membership.remove(name)
     if not membership.is_present(name):  # clear its version record, so that no feature waits for its upgrade
         with contextlib.suppress(ReplicationError):

@@ -341,9 +341,7 @@ class Node:
             is_empty=not replica.systems(),
         )
         self._closing.callback(self._bootstrapper.close)
-        self._removals = Removals(
-            self._engine, self._voters, older=lambda: self._announcer.awaits, wall_ms=wall_clock_ms
-        )
+        self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
         self._closing.callback(self._removals.close)
         own_rights = OwnRights(earlier_runs, self._engine)
         self._closing.callback(own_rights.close)

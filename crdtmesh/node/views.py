@@ -105,14 +105,8 @@ def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
     )
 
 
-def removal_refused(name: str, majority: MajorityStatus, older: Sequence[str]) -> str:
-    """Explains why a node was not removed from the voter list. `older` are the voters that must be upgraded first."""
-    if older:
-        return (
-            f"{name!r:.64} stays on the voter list until all other voters run this version: "
-            f"{', '.join(older):.200} may remove nodes concurrently. Upgrade them; if they are gone permanently, "
-            "use --force while nobody else removes a node"
-        )
+def removal_refused(name: str, majority: MajorityStatus) -> str:
+    """Explains why a node was not removed from the voter list."""
     return (
         f"{name!r:.64} stays on the voter list: a majority of its {len(majority.voters)} voters has to agree, "
         f"and too few answer (missing: {', '.join(majority.missing):.200}). Start one of them. If they are gone "

@@ -5,13 +5,12 @@ which is new each time the node starts. Its offers are ignored unless a live mem
 lapse when their node stops or restarts, without a coordinator or an expiry time.
 
 An entry also lists its writer's `abilities`. This list is used while the writer is absent; a live member's abilities
-come from its gossip tag. Older nodes list no abilities, and have no entry if they have no actors. An absent node that
-never listed an ability is therefore assumed to lack it.
+come from its gossip tag. An absent node that has not listed an ability is assumed to lack it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -142,10 +141,6 @@ class Announcements:
         """Whether any node has announced that its `FeatureGate` is open permanently."""
         return any(entry.is_latched for entry in self._entries.values())
 
-    def without_ballots(self, nodes: Iterable[str]) -> list[str]:
-        """Returns the given nodes that are not known to support Paxos ballots, sorted."""
-        return sorted(node for node in nodes if not self._is_able(node, Ability.BALLOTS))
-
     def without(self, ability: Ability, voters: Collection[str], abstaining: Collection[str]) -> list[str]:
         """Returns the sorted names of the other nodes that lack a feature, because their version is too old.
 
@@ -159,11 +154,6 @@ class Announcements:
         if node in self._live:
             return ability in self._abilities.get(node, ABILITIES)
         return node in self._entries and ability in self._entries[node].abilities
-
-    @property
-    def are_known(self) -> bool:
-        """Whether this node knows anything about the mesh yet: its live members, or some node's list of actors."""
-        return bool(self._entries or self._live)
 
     def set_live(
         self,

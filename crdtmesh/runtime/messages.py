@@ -33,15 +33,11 @@ LOCAL_CALLER: Final = "local"
 ONE_WAY_TIMEOUT_MS: Final = (1 << 32) - 1
 """A special timeout that marks a one-way call, also between nodes.
 
-The call's deadline starts with its turn, so time in the mailbox does not count. An older node reads the value as a very
-long timeout, and reduces it to its own maximum.
+The call's deadline starts with its turn, so time in the mailbox does not count.
 """
 
 DURABLE_TIMEOUT_BIT: Final = 1 << 31
-"""Set in the timeout of a durable call that is sent to a peer, so that the peer starts the timeout with the turn.
-
-An older node would read the value as a very long timeout, so the bit is set only if all nodes are current.
-"""
+"""Set in the timeout of a durable call that is sent to a peer, so that the peer starts the timeout with the turn."""
 
 NO_PAYLOAD: Final = ""
 """The type URL of a call or reply without payload."""

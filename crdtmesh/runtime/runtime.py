@@ -548,16 +548,6 @@ class Runtime:
         if activation is not None and state_access.loaded(activation, ballot, now_ns=self._kernel.now_ns):
             self._lifecycle.loaded(activation, problem, now_ns=self._kernel.now_ns)
 
-    def use_ballots(self, *, has_ballots: bool) -> None:
-        """Sets whether all voters support Paxos ballots.
-
-        If so, an actor with an opaque state gets a ballot before it runs.
-        """
-        state_access = self._turns.state_access
-        if state_access.has_ballots is not has_ballots:
-            state_access.has_ballots = has_ballots
-            self._lifecycle.ask_again()
-
     def prepare_to_join(self) -> None:
         """Prepares this node to leave its single-node mesh and join another mesh, which may have other states.
 
@@ -565,26 +555,6 @@ class Runtime:
         """
         self._in_doubt_writes.fail_all()
         self._lifecycle.ask_again()
-
-    def set_mesh_support(self, *, supports_calls: bool, supports_work: bool) -> None:
-        """Enables only the features that all nodes support, because an older node would drop their stored data.
-
-        Args:
-            supports_calls: all nodes support durable calls.
-            supports_work: all nodes support schedules, jobs, durable messages and histories.
-        """
-        self._outbox.all_support_calls = supports_calls
-        if self._kernel.all_support_work is not supports_work:
-            self._kernel.all_support_work = supports_work
-            self._channels.offers_changed()
-            self._scheduler.owners_changed()
-
-    def record_owners(self, *, is_enabled: bool) -> None:
-        """Sets whether to store which node owns each task queue and job. All nodes must support that first."""
-        if self._kernel.records_owners is not is_enabled:
-            self._kernel.records_owners = is_enabled
-            self._scheduler.owners_changed()
-            self.jobs.owners_changed()
 
     def remember_runs(self, replica_ids: Iterable[bytes]) -> None:
         """Records the replica ids under which this node wrote before it restarted.

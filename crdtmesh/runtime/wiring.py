@@ -3,13 +3,16 @@
 from collections.abc import Callable, Mapping
 
 from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.projection_views import ViewCalls
+from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.messaging.subscribers import Subscribers
@@ -69,7 +72,9 @@ class Parts:
         self.instances = Instances(kernel.replica, self.hosts, self.remote_offers)
         self.channels = Channels(kernel, self.instances)
         self.messages = DurableMessages(kernel, self.channels, self.instances)
-        self.outbox = OutboxCalls(kernel, self.instances, self.messages)
+        schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), self.messages)
+        index = CallIndex(schedules.find, schedules.stored())
+        self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
         self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
         self.in_doubt_writes = InDoubtWrites(kernel, self.replies, self.outbox, self.turns.state_access.activations)
@@ -109,6 +114,7 @@ class Parts:
             workflows=self.workflows,
         )
         self.relay = OutboxRelay(kernel, self.replies, self.outbox, self.lifecycle.by_key)
+        witnesses = Witnesses(kernel, self.workflows, self.routes)
         self.scheduler = Scheduler(
             kernel,
             instances=self.instances,
@@ -116,20 +122,14 @@ class Parts:
             router=self.router,
             replies=self.replies,
             outbox=self.outbox,
+            schedules=schedules,
+            index=index,
+            witnesses=witnesses,
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
         self.views = ViewCalls(kernel, self.replies)
         self.scheduler.projections.sources.observers.append(self.views.changed)
-        self.scheduler.projections.sources.remote_actions = self.remote_offers.actions
-        self.calls = CallCommands(
-            kernel,
-            scheduler=self.scheduler,
-            workflows=self.workflows,
-            routes=self.routes,
-            router=self.router,
-            replies=self.replies,
-        )
         store = JobStore(kernel, self.scheduler.add_dead_letter)
         submissions = Submissions(kernel, store=store, instances=self.instances, replies=self.replies)
         self.jobs = Jobs(
@@ -138,12 +138,20 @@ class Parts:
             instances=self.instances,
             lifecycle=self.lifecycle,
             router=self.router,
-            routes=self.routes,
+            witnesses=witnesses,
             turns=self.turns,
             replies=self.replies,
         )
         self.scheduler.list.is_job_running = self.jobs.is_running
-        self.calls.drop_job = self.jobs.drop
+        self.calls = CallCommands(
+            kernel,
+            scheduler=self.scheduler,
+            jobs=self.jobs,
+            workflows=self.workflows,
+            routes=self.routes,
+            router=self.router,
+            replies=self.replies,
+        )
         self.type_rules = TypeRules(kernel.options.type_rules)
         self.conflicts = Conflicts(kernel, self.instances)
         self.commands = Commands(

@@ -97,7 +97,6 @@ class BareNode:
             encode_state=lambda _, value: json.dumps(value, default=repr).encode(),
             now_ns=mesh.now_ns,
         )
-        self.runtime.use_ballots(has_ballots=True)
         self.calls: dict[int, Call] = {}
 
     @property

@@ -39,7 +39,6 @@ class LedgerNode(BareNode):
 
     def __init__(self, name: str, mesh: "LedgerMesh", disk: StoreImage) -> None:
         super().__init__(name, mesh, disk)
-        self.runtime.set_mesh_support(supports_calls=True, supports_work=True)
         definition = ActorDefinition(
             address=LEDGER, is_stateful=True, actions=frozenset({WRITE}), history_ms=86_400_000
         )

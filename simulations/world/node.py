@@ -268,9 +268,7 @@ class SimulatedNode:
             relink=self._relink,
             invitation=invitation,
         )
-        self._removals = Removals(
-            self.engine, self._voters, older=lambda: self._announcer.awaits, wall_ms=clock.wall_ms
-        )
+        self._removals = Removals(self.engine, self._voters, wall_ms=clock.wall_ms)
         hooks = self.engine.hooks
         hooks.changed = self._entry_changed
         hooks.caught_up = self._voters.caught_up

@@ -34,11 +34,6 @@ class Announcer:
 
     Attributes:
         announcements: the actors that live nodes offer, read from the replica's entries.
-        awaits: voters that don't compare ballots yet. While there are any, opaque states are written in their format.
-        forgetful: nodes that may drop outbox calls. While there are any, durable calls are not stored with the state.
-        idle: nodes without support for schedules, jobs and other durable work. While there are any, such work waits or
-            is rejected.
-        unfenced: nodes that ignore recorded owners. While there are any, owners are computed from the member list.
     """
 
     def __init__(
@@ -59,13 +54,9 @@ class Announcer:
         self._refused = refused
         self._has_announced = False
         self._contradictions = 0
-        self.awaits: list[str] = []
-        self.forgetful: list[str] = []
-        self.idle: list[str] = []
-        self.unfenced: list[str] = []
         for key in sorted(filter(is_entry_key, engine.replica.keys(MESH_SYSTEM))):
             self._read(key)
-        self._update_features()
+        self._update_gate()
 
     def members_changed(
         self,
@@ -76,7 +67,7 @@ class Announcer:
     ) -> None:
         """Handles a change of the live members; see `Announcements.set_live`."""
         self.announcements.set_live(starts, abilities, read_only, lost)
-        self._update_features()
+        self._update_gate()
         self._refresh()
         has_announced = self._has_announced or self.announcements.lists_all_abilities(self._node)
         if not has_announced and (len(starts) > 1 or self.announcements.start_of(self._node) is not None):
@@ -85,12 +76,12 @@ class Announcer:
     def entry_changed(self, key: EntryKey) -> None:
         """Handles a changed entry of the replica. Only announcements and voter lists are relevant."""
         if key == NON_VOTERS_KEY or (key.system == MESH_SYSTEM and key.key.startswith(VOTERS_PREFIX)):
-            self._update_features()
+            self._update_gate()
         if is_entry_key(key):
             self._read(key)
-            self._update_features()
+            self._update_gate()
             self._refresh()
-            if key.key == self._node and self._has_announced:
+            if key.key == self._node:
                 self._contradict()
 
     def announce(self) -> None:
@@ -104,27 +95,13 @@ class Announcer:
             self._refused(str(error))
         self._engine.wake()
 
-    def _update_features(self) -> None:
-        """Enables each feature that older versions lack while all nodes concerned are known to support it."""
+    def _update_gate(self) -> None:
+        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
         replica = self._engine.replica
         lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
         voters = {name for system in lists for name in replica.voters(system)}
-        self.awaits = self.announcements.without_ballots(voters - {self._node})
-        self._engine.runtime.use_ballots(has_ballots=not self.awaits)
         view = replica.read(NON_VOTERS_KEY)
         non_voters = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
-        self.forgetful = self.announcements.without(Ability.CALLS, voters, non_voters)
-        self.idle = self.announcements.without(Ability.WORK, voters, non_voters)
-        is_known = self.announcements.are_known
-        self._engine.runtime.set_mesh_support(
-            supports_calls=is_known and not self.forgetful, supports_work=is_known and not self.idle
-        )
-        self.unfenced = self.announcements.without(Ability.OWNERSHIP, voters, non_voters)
-        self._engine.runtime.record_owners(is_enabled=is_known and not self.unfenced)
-        self._update_gate(voters, non_voters)
-
-    def _update_gate(self, voters: Collection[str], non_voters: Collection[str]) -> None:
-        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
         gate = self._engine.runtime.gate
         gate.older = self.announcements.without(Ability.RELEASE_0_3, voters, non_voters)
         # A node that is alone, or not listed yet, may be about to join a mesh of older nodes.
@@ -136,12 +113,14 @@ class Announcer:
                 self.announce()
 
     def _contradict(self) -> None:
-        """Announces this node's actors again if an announcement from before its restart has won the merge.
+        """Announces this node's actors again if its announcement was cleared or overwritten.
 
-        That happens if the earlier process had a clock that was ahead, and its disk is lost.
+        `members remove` clears the announcement of an absent node, which may return. An announcement from before a
+        restart wins the merge if the earlier process had a clock that was ahead, and its disk is lost.
         """
-        is_own = self.announcements.start_of(self._node) in (None, self._start_id.hex())
-        if not is_own and self._contradictions < CONTRADICTIONS_MAX:
+        start = self.announcements.start_of(self._node)
+        is_overwritten = self._has_announced and start != self._start_id.hex()
+        if (start is None or is_overwritten) and self._contradictions < CONTRADICTIONS_MAX:
             self._contradictions += 1
             self.announce()
 

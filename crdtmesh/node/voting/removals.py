@@ -9,9 +9,7 @@ A removal is therefore first recorded in one mesh-wide register, under a ballot 
 that finds an unfinished removal there completes it before its own. The record includes the voter's registration, so it
 does not apply to a node that has returned with another disk.
 
-Nodes of commit a01a7e5 remove voters without coordination, and confirm every removal. While such a node votes, no other
-voter can be removed, unless it is one of two voters and leaves by itself. `tests/property/voter_removal_model.py` shows
-what fails without each rule.
+`tests/property/voter_removal_model.py` shows what fails without each rule.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final
 
@@ -55,18 +53,11 @@ _FIRST_WRITE: Final = bytes(8)
 
 
 class Removals:
-    """Removes nodes from the voter lists.
+    """Removes nodes from the voter lists."""
 
-    Args:
-        older: returns the voters that are not known to support ballots.
-    """
-
-    def __init__(
-        self, engine: Engine, voters: Voters, *, older: Callable[[], Collection[str]], wall_ms: Callable[[], int]
-    ) -> None:
+    def __init__(self, engine: Engine, voters: Voters, *, wall_ms: Callable[[], int]) -> None:
         self.engine = engine
         self.voters = voters
-        self._older = older
         self._wall_ms = wall_ms
         self._withdrawal: asyncio.Task[None] | None = None
         voters.withdraw = self.withdraw
@@ -75,8 +66,7 @@ class Removals:
         """Removes a node from all voter lists, unless it is the last voter. Returns the systems that listed it.
 
         Raises:
-            LevelUnreached: no majority confirmed the removal, or a voter must be upgraded first. The node is still
-                listed.
+            LevelUnreached: no majority confirmed the removal. The node is still listed.
             CommitLost: this node's disk failed.
         """
         clock, systems = asyncio.get_running_loop().time, self.voters.systems_of(node)
@@ -88,10 +78,6 @@ class Removals:
                 return []
             if node not in voters.registrations:
                 return self.voters.remove(node)
-            if self.awaited_for(node):
-                if len(voters.voters) == 2 and node == self.voters.node:
-                    return self.voters.remove(node)  # the other voter has every confirmed write
-                raise LevelUnreached(0, voters.majority)
             ballot, target = await self._record_removal(node, voters)
             if target:
                 self.voters.remove(target)
@@ -103,10 +89,6 @@ class Removals:
                 longest_s = (clock() - began_s + _PAUSE_S_MIN) * 2 ** min(attempt, _DOUBLINGS_MAX)
                 await asyncio.sleep(_part(ballot) * longest_s)
         raise LevelUnreached(0, voters.majority, is_preempted=True)
-
-    def awaited_for(self, node: str) -> list[str]:
-        """Returns the sorted names of the voters that must be upgraded or removed before `node` can be removed."""
-        return sorted({*self._older()} & self.engine.replica.voter_list().registrations.keys() - {node})
 
     async def remove_lost(self, node: str) -> list[str]:
         """Removes a node that an operator has declared gone; see `remove`.

@@ -83,6 +83,7 @@ class Lease:
         until_ns: when the majority's answers expire.
         since_ns: when `state` began.
         whole_ns: since when this node has been linked to every voter; NEVER_NS while a link is missing.
+        interrupted_ns: when a link last went down while a catch-up lacked events that its peer had listed, or None.
         version: grows when `state` changes or a catch-up with a peer ends.
         voters: the voters of the mesh.
         majority: how many voters form a majority.
@@ -102,6 +103,7 @@ class Lease:
         self.until_ns = NEVER_NS if self.state is LeaseState.CURRENT else 0
         self.since_ns = kernel.now_ns
         self.whole_ns = NEVER_NS
+        self.interrupted_ns: int | None = None
         self.version = 0
         self.voters: frozenset[str] = frozenset()
         self.majority = 1
@@ -193,6 +195,8 @@ class Lease:
 
     def peer_down(self, peer: str, *, now_ns: int) -> None:
         """Abandons the catch-up with a peer. Its last answer to a lease renewal still counts until it expires."""
+        if peer in self.awaited_peers():
+            self.interrupted_ns = now_ns
         self._pulls.pop(peer, None)
         self._unlinked_ns = now_ns
         self._kernel.due.add(FlushStep.LEASE)

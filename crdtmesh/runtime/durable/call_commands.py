@@ -27,6 +27,7 @@ from crdtmesh.runtime.durable.call_list import (
     row_of,
 )
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
+from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
@@ -48,9 +49,7 @@ PEER_TIMEOUT_MS: Final = 2_000
 # that also holds the progress of other schedules. A larger call might not fit into that value, and would never run.
 SCHEDULE_BYTES_MAX: Final = values.VALUE_SIZE_BYTES_MAX - (16 << 10)
 
-# Payload prefixes of the `CALLS` request to another node. They select the operation. An older node does not know them,
-# and treats the payload as the id of a projection's event to retry. It finds no such event, and responds with its list
-# of calls.
+# Payload prefixes of the `CALLS` request to another node. They select the operation.
 _WITHHOLD: Final = "withhold\x1f"
 _REMOVE: Final = "remove\x1f"
 _SKIP: Final = "skip\x1f"
@@ -66,6 +65,7 @@ class CallCommands:
         kernel: Kernel,
         *,
         scheduler: Scheduler,
+        jobs: Jobs,
         workflows: WorkflowRunner,
         routes: PeerCalls,
         router: Router,
@@ -78,9 +78,7 @@ class CallCommands:
         self._routes = routes
         self._router = router
         self._replies = replies
-        # A callback that `wiring` sets. It drops the unfinished job with the given id and replies to the turn, or
-        # returns False if there is no such job.
-        self.drop_job: Callable[[Turn, str], bool] = lambda turn, name: False
+        self._jobs = jobs
 
     def counts(self) -> Iterable[WorkCount]:
         """Returns the counts of pending calls and messages and of all dead letters; see `CallList.counts`."""
@@ -184,7 +182,7 @@ class CallCommands:
         """
         if (turn := self._admit(caller, call_id)) is None:
             return
-        if self.drop_job(turn, name):
+        if self._jobs.drop(turn, name):
             return
         scheduler = self._scheduler
         keys, dead = scheduler.index.keys(name), scheduler.dead_letters.index.keys(name)
@@ -216,8 +214,7 @@ class CallCommands:
         return [ListedCall(name, CallKind.EVENT, RUNNING, "", "", "", "", 0)] if is_found else []
 
     def _skipped(self, turn: Turn, name: str, rows: Sequence[ListedCall]) -> None:
-        # A node confirms that it will skip a projection's failing event by returning a row in phase RUNNING. An older
-        # node does not understand the request, and may list the same event as WAITING, which must not count.
+        # A node confirms that it will skip a projection's failing event by returning a row in phase RUNNING.
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
@@ -313,10 +310,6 @@ class CallCommands:
         turn = self._admit(caller, call_id, cron.actor, cron.action)
         validator = self._router.validator
         if turn is None or validator.refuses_unknown(turn, cron.actor) or validator.refuses_action(turn):
-            return
-        if not self._scheduler.crons.can_store(cron.times):
-            message = "not all nodes run a version that knows this kind of schedule; crdtmesh status names the others"
-            self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, message)
             return
         size_bytes = len(cron.payload) + sum([len(f"{name}{text}".encode()) for name, text in cron.metadata.items()])
         if size_bytes > SCHEDULE_BYTES_MAX:

@@ -11,7 +11,7 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
-from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
+from crdtmesh.runtime.durable.task import ScheduledCall, TaskList, due_time_of
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import CallKind
@@ -126,7 +126,7 @@ class CallQueue:
             call = self._calls.find(key)
             if call is None:
                 continue
-            due_ms = self._calls.due_ms(key, now_ms, has_old_nodes=not self._kernel.records_owners)
+            due_ms = due_time_of(key)
             if due_ms > now_ms:  # it was queued too early, by a wrong clock that has since been corrected
                 self.remove(key)
                 self._calls.schedule_call(due_ms, key)

@@ -19,7 +19,6 @@ actor's owner creates the declared schedules, and removes the schedules that are
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
-from crdtmesh.common.cron_times import CronTimes
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import outbox_call_key
@@ -220,10 +219,6 @@ class CronSchedules:
         if self._known.get(actor, {}).pop(key, None) and not self._known[actor]:
             del self._known[actor]
 
-    def can_store(self, times: CronTimes) -> bool:
-        """Whether all nodes support this kind of schedule. An older node would never run an `@every` schedule."""
-        return self._kernel.all_support_work and (self._kernel.records_owners or not times.is_interval)
-
     def declare(self, definition: ActorDefinition) -> None:
         """Creates the cron schedules that an actor's code declares, and removes those that it no longer declares."""
         wanted = {}
@@ -232,9 +227,8 @@ class CronSchedules:
             wanted[schedule.key] = schedule
         known = self._known.get(definition.address, {})
         for key in [key for key in wanted if key not in known and key not in self._changing]:
-            if self.can_store(wanted[key].times):
-                self._declared.setdefault(definition.address, {})[key] = wanted[key]
-                self.change(key, wanted[key])
+            self._declared.setdefault(definition.address, {})[key] = wanted[key]
+            self.change(key, wanted[key])
         self.end(definition.address, but=wanted.keys())
 
     def end(self, actor: ActorAddress, but: Collection[EntryKey] = ()) -> None:

@@ -28,12 +28,12 @@ from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
@@ -116,7 +116,6 @@ class Dispatcher:
         terms: the retry defaults and the timeout for each kind of task.
 
     Attributes:
-        witnesses: finds out whether a majority has lost its links to a node.
         attempts: the tasks that have failed here and are still stored.
     """
 
@@ -129,7 +128,7 @@ class Dispatcher:
         instances: Instances,
         workflows: WorkflowRunner,
         router: Router,
-        routes: PeerCalls,
+        witnesses: Witnesses,
         completions: Completions,
     ) -> None:
         self._kernel = kernel
@@ -141,9 +140,10 @@ class Dispatcher:
         self._router = router
         self._completions = completions
         self._parking = Parking()
-        self._ownership = Ownership(kernel, instances, workflows, routes, self._parking.wake_queue)
-        self.witnesses = self._ownership.witnesses
-        self.witnesses.listeners.append(self._parking.wake_all)
+        self._ownership = Ownership(
+            kernel, instances, workflows, router.routes, witnesses, wake=self._parking.wake_queue
+        )
+        witnesses.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
@@ -349,7 +349,7 @@ class Dispatcher:
             metadata = {**metadata, **routing}
         if failures is not None and failures.attempts:
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
-        if run.queue.needs_majority and kernel.records_owners and OPERATION_METADATA in metadata:
+        if run.queue.needs_majority and OPERATION_METADATA in metadata:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
             is_open = partial(self._sources[run.task_list.kind].is_open, task)
             guard = TaskGuard(pin_of(task.key), is_open, partial(self._is_only_task, task.actor))

@@ -146,6 +146,8 @@ class Ownership:
         instances: Instances,
         workflows: WorkflowRunner,
         routes: PeerCalls,
+        witnesses: Witnesses,
+        *,
         wake: Callable[[str], None],
     ) -> None:
         self._kernel = kernel
@@ -156,7 +158,7 @@ class Ownership:
         self._workflows = workflows
         self._routes = routes
         self._wake = wake
-        self.witnesses = Witnesses(kernel, workflows, routes)
+        self._witnesses = witnesses
         self._held: dict[str, _Holding] = {}
         self._acquiring: dict[str, None] = {}
         self._writing: set[str] = set()
@@ -186,14 +188,14 @@ class Ownership:
             return Permit.NONE
         if state is not LeaseState.CURRENT:
             return self._without_majority(queue, is_survivor=state is LeaseState.SURVIVOR)
-        if queue.needs_majority and self._kernel.records_owners and not self._hosts.has_host(queue.actor):
+        if queue.needs_majority and not self._hosts.has_host(queue.actor):
             # This node has no host of the actor, so it cannot tell whether the actor writes at the level `local`. Such
             # an actor uses no ballots, and a register names its queue's owner. Check that register, because it may
             # still name this node, which must then transfer the queue.
             queue = _recorded_queue(queue.actor)
-        if queue.needs_majority and self._kernel.records_owners and self._awaits_announcements():
+        if queue.needs_majority and self._awaits_announcements():
             return Permit.NONE
-        if queue.needs_majority or not self._kernel.records_owners:
+        if queue.needs_majority:
             return Permit.ALL if self._proposed(queue.actor, queue.actor) == self._node else Permit.NONE
         return Permit.ALL if queue.name not in self._writing and self._holds(queue, is_busy=is_busy) else Permit.NONE
 
@@ -232,7 +234,7 @@ class Ownership:
         The record is replicated. When the partition heals, the queue's owner waits until `stand_down` removes the
         record.
         """
-        if self._kernel.records_owners and not self._kernel.lease.is_current:
+        if not self._kernel.lease.is_current:
             self._change_stand_in("add", queue.name, is_listed=False)
 
     def stand_down(self, name: str) -> None:
@@ -289,7 +291,9 @@ class Ownership:
         """
         if not self._kernel.lease.may_take_over:
             return False
-        return owner in self._offers.read_only or (not self._offers.is_live(owner) and self.witnesses.is_missing(owner))
+        return owner in self._offers.read_only or (
+            not self._offers.is_live(owner) and self._witnesses.is_missing(owner)
+        )
 
     def _pauses_for_transfer(self, holding: _Holding) -> bool:
         if holding.unwanted_ns is None:

@@ -114,7 +114,6 @@ class ProjectionSources:
         owned: the projections whose events this node delivers.
         observers: are called with each changed opaque state and companion entry.
         on_reset: is called with a projection whose state was deleted.
-        remote_actions: returns the actions of an actor on each other node that hosts it.
     """
 
     def __init__(
@@ -131,16 +130,11 @@ class ProjectionSources:
         self._arm = arm
         self._declared: dict[ActorAddress, ActorDefinition] = {}
         self._by_source: dict[tuple[str, str], list[ProjectionSource]] = {}
-        # The action names that hosts on other nodes have declared, for projections that an older release created. They
-        # reveal what a renamed method used to be called. They are remembered because those hosts may be offline when
-        # this node starts the projection.
-        self._seen_actions: dict[ActorAddress, list[Sequence[str]]] = {}
         self.requests = MajorityRequests()
         self.tracks = Tracks(kernel.replica)
         self.owned: dict[ActorAddress, OwnedProjection] = {}
         self.observers: list[Callable[[EntryKey], None]] = []
         self.on_reset: Callable[[ActorAddress], None] = lambda _: None
-        self.remote_actions: Callable[[ActorAddress], Sequence[Sequence[str]]] = lambda _: ()
 
     def of(self, source: EntryKey) -> Sequence[ProjectionSource]:
         """Returns the handlers on this node that follow the actor with this state."""
@@ -166,10 +160,7 @@ class ProjectionSources:
     def owners_changed(self) -> None:
         """Starts the projections that this node now owns, and stops those that it no longer owns."""
         for actor, definition in self._declared.items():
-            if not self.tracks.active(actor):
-                seen = self._seen_actions.setdefault(actor, [])
-                seen += [actions for actions in self.remote_actions(actor) if actions not in seen]
-            if not (self._kernel.all_support_work and self._owns(actor)):
+            if not self._owns(actor):
                 self._release(actor)
             elif actor not in self.owned:
                 self.owned[actor] = OwnedProjection(definition, self._kernel.agreed_ms)
@@ -178,7 +169,7 @@ class ProjectionSources:
     def owns(self, following: ProjectionSource) -> bool:
         """Whether this node delivers events to a handler. Stops the projection if this node may no longer run it."""
         owned = self.owned.get(following.actor)
-        if owned is not None and not (self._kernel.all_support_work and self._owns(following.actor)):
+        if owned is not None and not self._owns(following.actor):
             self._release(following.actor)
             return False
         return owned is not None and following in owned.followings
@@ -298,10 +289,6 @@ class ProjectionSources:
             return
         key, stored = tracks_key(actor), self.tracks.read(actor)
         tracks, ambiguous = self._matched(owned, stored)
-        is_guess = not stored and any(track.adopted_ms for track in tracks)
-        if is_guess and not (self._kernel.records_owners or self._kernel.lease.may_take_over):
-            self._resolve_later(owned)  # an older node may yet announce a renamed handler's old method name
-            return
         try:
             if not stored:
                 self._adopt_start_times(actor, tracks)
@@ -361,10 +348,6 @@ class ProjectionSources:
         if not follow.action:  # projections of the Spawn protocol store their offsets without a method name
             return "", True
         earlier = list(definition.handler(follow.action).was)
-        # A host on an older node may still run the method under its earlier name, and will store offsets under it.
-        for remote in () if earlier else self._seen_actions.get(definition.address, []):
-            if {each.action for each in definition.follows if each.action not in remote} == {follow.action}:
-                earlier += [action for action in remote if action not in definition.actions and action not in earlier]
         used = [name for name in (follow.action, *earlier) if offsets.is_used(follow, name)]
         if used:
             return used[0], True

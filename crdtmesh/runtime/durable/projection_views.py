@@ -48,8 +48,6 @@ class ViewCalls:
         self._has_caught_up = self._has_caught_up or self._kernel.lease.may_run_own_work
         if not self._has_caught_up:
             return "this node has not caught up with the others since it started"
-        if not self._kernel.records_owners:
-            return "rows are stored once all nodes are upgraded; crdtmesh status names the older ones"
         return ""
 
     def take(self, turn: Turn, now_ns: int) -> None:

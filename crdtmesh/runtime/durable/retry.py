@@ -27,6 +27,13 @@ UPGRADE_MS_MAX: Final = 24 * 3_600_000
 The host may still run an older release of the actor. A day covers a rolling upgrade that pauses overnight.
 """
 
+UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
+"""How long a node must have run before it dead-letters the calls of an actor that no host has declared.
+
+The calls must also be overdue by `UPGRADE_MS_MAX`. Being overdue is not enough, because after a long downtime calls are
+overdue before any host has had time to connect.
+"""
+
 # Errors that are transient if the outcome is `not_applied`: the state of the mesh causes these errors, not the task
 # itself.
 _TRANSIENT: Final = frozenset(

@@ -11,10 +11,8 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from crdtmesh.common.keyed_heap import KeyedHeap
-from crdtmesh.crdts.core.clock import DRIFT_MS_MAX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue, decode
-from crdtmesh.crdts.registers.register_lww import LWW_REGISTER
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state.durable_calls import is_block
@@ -28,10 +26,6 @@ from crdtmesh.runtime.state.durable_calls import decode_details, mark_if_immedia
 __all__ = ["RECHECK_NS", "ScheduledCall", "ScheduledCalls", "is_client_call", "schedule_in"]
 
 _TYPE: Final = "LWWRegister"
-
-# Older nodes do not mark a call as having no delay. It is assumed to have none if it is due at most this long after it
-# was written. The tolerance is needed because the two times are separate clock readings.
-_AT_ONCE_MS: Final = 1_000
 
 RECHECK_NS: Final = 5_000_000_000
 """The default delay of `ScheduledCalls.schedule_after`.
@@ -94,22 +88,6 @@ class ScheduledCalls:
         key = EntryKey(MESH_SYSTEM, f"{PREFIX}{min(at_ms, TIME_MS_MAX):016x}\x1f{name}", _TYPE)
         result = self._replica.update(key, [Operation("set", (call,))], ticket=None, wall_ms=wall_ms)
         return key, result.event
-
-    def due_ms(self, key: EntryKey, now_ms: int, *, has_old_nodes: bool) -> int:
-        """Returns a call's due time, or 0 if the call has no delay.
-
-        Args:
-            has_old_nodes: the call may come from an older node, which does not mark calls without a delay. If that
-                node's clock was far ahead, such a call would seem due far in the future. It is recognized by a due time
-                that is close to the timestamp of its write.
-        """
-        at_ms = due_time_of(key)
-        if has_old_nodes and at_ms > now_ms + DRIFT_MS_MAX:
-            view = self._replica.read(key)
-            stamp = None if view is None else LWW_REGISTER.stamp(view.store)
-            if stamp is not None and -DRIFT_MS_MAX <= at_ms - stamp.physical_ms <= _AT_ONCE_MS:
-                return 0
-        return at_ms
 
     def schedule_call(self, at_ms: int, key: EntryKey) -> None:
         """Sets the one time at which `due` yields a call's key, by the median of the voters' clocks."""

@@ -6,7 +6,6 @@ them, and runs the actors' timers. Due calls go to the `CallQueue`, from which t
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
@@ -32,11 +31,12 @@ from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
-from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
-from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
+from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_time_of
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
@@ -45,18 +45,11 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.routing.router import Router
-from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, NOTHING, CallDetails, CallKind, stored_call
+from crdtmesh.runtime.state.durable_calls import CANCEL_COMMAND, CallDetails, CallKind, stored_call
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
 from gossip.timers import NEVER_NS
-
-UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
-"""How long a node must have run before it dead-letters the calls of an actor that no host has declared.
-
-The calls must also be overdue by `UPGRADE_MS_MAX`. Being overdue is not enough, because after a long downtime calls are
-overdue before any host has had time to connect.
-"""
 
 _WAIT_MS_MAX: Final = 5_000
 """The longest time that the scheduler sleeps while a call is pending.
@@ -79,7 +72,7 @@ class Scheduler:
         list: lists and counts durable work of all kinds.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - components by name
         self,
         kernel: Kernel,
         *,
@@ -88,6 +81,9 @@ class Scheduler:
         router: Router,
         replies: Replies,
         outbox: OutboxCalls,
+        schedules: ScheduledCalls,
+        index: CallIndex,
+        witnesses: Witnesses,
         messages: DurableMessages,
         activations: Mapping[EntryKey, Activation],
     ) -> None:
@@ -100,8 +96,8 @@ class Scheduler:
         self._router = router
         self._replies = replies
         self._started_ns = kernel.now_ns
-        self.schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), messages)
-        self.index = CallIndex(self.schedules.find, self.schedules.stored())
+        self.schedules = schedules
+        self.index = index
         self.dead_letters = DeadLetters(kernel.replica)
         self._queue = CallQueue(kernel, self.schedules)
         self._completions = Completions(kernel, self.schedules, self.dead_letters, router.pins)
@@ -116,14 +112,11 @@ class Scheduler:
             instances=instances,
             workflows=workflows,
             router=router,
-            routes=router.routes,
+            witnesses=witnesses,
             completions=self._completions,
         )
-        kernel.is_missing = self._dispatcher.witnesses.is_missing
         self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
         messages.limits.add_dead_letter = self.add_dead_letter
-        outbox.calls_named = self.index.named
-        outbox.index_call = partial(self.index.changed, is_stored=True)
         self._timed = TimerRegistry(kernel.replica)
         self._timers = Timers(kernel, router.owns)
         self.crons = CronSchedules(
@@ -277,7 +270,7 @@ class Scheduler:
             if self.index.has_backlog:
                 self._arm()
             return
-        due_ms = self.schedules.due_ms(key, self._kernel.agreed_ms, has_old_nodes=not self._kernel.records_owners)
+        due_ms = due_time_of(key)
         self.schedules.schedule_call(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
             self._arm()
@@ -294,11 +287,10 @@ class Scheduler:
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
-        if self._outbox.takes_ids(actor):
-            metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
+        metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
         try:
-            about = CallDetails(by=extra.by) if self._kernel.all_support_work else NOTHING
+            about = CallDetails(by=extra.by)
             call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)
             wall_ms, now_ms = self._kernel.wall_ms, self._kernel.agreed_ms
             key = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)[0]
@@ -435,8 +427,7 @@ class Scheduler:
             if definition.timers or definition.crons:
                 self._timers.activated(definition, now_ns=self._kernel.now_ns)
                 self._timed.remember(actor, wall_ms=self._kernel.wall_ms)
-            if self._kernel.all_support_work:
-                self.crons.declare(definition)
+            self.crons.declare(definition)
 
     def _redeclare(self, actor: ActorAddress) -> bool:
         """Queues a check that an actor's stored cron schedules match its code. Returns False if it is stopped."""

@@ -67,7 +67,7 @@ class Witnesses:
             reports = self._reports.setdefault(node, {})
             if payload == LINKED:
                 reports.pop(voter, None)
-            elif payload:  # an older node ignores the question and lists its calls, which counts as "no link"
+            elif payload == UNLINKED:
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
                 for listener in self.listeners if is_news else ():

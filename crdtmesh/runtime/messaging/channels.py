@@ -269,8 +269,6 @@ class Channels:
 
         Complexity: O(such actors).
         """
-        if not self._kernel.all_support_work:
-            return
         with suppress(ReplicationError):
             for actor, is_new in list(self._unsettled.items()):
                 definition = self._hosts.definition(actor) if self._hosts.has_host(actor) else None

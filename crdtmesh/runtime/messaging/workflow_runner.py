@@ -212,10 +212,7 @@ class WorkflowRunner:
         if workflow.broadcast is not None:
             self.publish(workflow.broadcast, turn.call[1], now_ns=now_ns)
         if workflow.route is None:
-            # Durable calls are normally written with the turn's state. That is not possible while the mesh has an older
-            # node, so the loop above has stored them instead. The reply must then wait until they are on disk.
-            is_durable = any(effect.scheduled_ms for effect in workflow.effects)
-            (self._replies.hold if is_durable else self._replies.reply)(turn, turn.type_url, turn.payload)
+            self._replies.reply(turn, turn.type_url, turn.payload)
         else:
             self._route(turn, workflow.route, metadata, now_ns)
 

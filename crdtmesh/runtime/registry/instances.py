@@ -175,7 +175,10 @@ class Instances:
         return (system, name) if self._template(system, name) is None else None
 
     def _template(self, system: str, name: str) -> str | None:
-        view = self._replica.read(_key(system, name))
+        try:
+            view = self._replica.read(_key(system, name))
+        except UnicodeEncodeError:  # no entry can have such a name
+            return None
         value = None if view is None else view.value()
         return value if isinstance(value, str) else None
 

@@ -70,14 +70,8 @@ class Kernel:
         view_tables: the table behind each projection's SQL views, as this node's protobuf contracts declare them.
         name_of: returns the display name of a turn's caller.
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
-        is_missing: returns True if a majority of the voters report that they have no link to the given node. Only then
-            may that node's work be taken over (`durable.witnesses`).
         gate: says whether all members support the features that version 0.2.0 lacks.
         earlier_runs: the replica ids under which this node wrote before.
-        records_owners: all nodes have `Ability.OWNERSHIP`, so the owners of task queues and jobs are stored. Until
-            then, each node computes the owners from the list of members.
-        all_support_work: all known nodes support schedules, jobs, durable messages and histories (`abilities`). While
-            it is False, requests for these features are refused or wait.
     """
 
     def __init__(self, options: RuntimeOptions, *, placement: Placement, replica: Replica, now_ns: int) -> None:
@@ -90,10 +84,7 @@ class Kernel:
         self.events: list[Event] = []
         self.callbacks: Final[dict[Need, tuple[Callable[[Any, int], None], ...]]] = {}
         self.awaited_rights: frozenset[EntryKey] = frozenset()
-        self.all_support_work = False
         self.view_tables: dict[ActorAddress, ViewTable] = {}
-        self.records_owners = False
-        self.is_missing: Callable[[str], bool] = lambda _: False
         self.gate: Final = FeatureGate()
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)

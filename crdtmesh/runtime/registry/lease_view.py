@@ -118,9 +118,10 @@ class LeaseView:
         """Whether this node has all writes that each of these peers had when the given catch-up round began."""
         return self._lease.has_caught_up_with(round_number, peers)
 
-    def awaited_peers(self) -> list[str]:
-        """Returns the peers that have listed writes for a catch-up round which this node still lacks."""
-        return self._lease.awaited_peers()
+    def was_interrupted_within(self, duration_ns: int) -> bool:
+        """Whether a peer recently became unreachable after it had listed writes that this node lacked."""
+        interrupted_ns = self._lease.interrupted_ns
+        return interrupted_ns is not None and self._now_ns() < interrupted_ns + duration_ns
 
     def notify(self) -> None:
         """Calls `listeners` if the lease has changed since the last call. Progress of a catch-up counts as a change."""

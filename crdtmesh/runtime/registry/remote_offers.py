@@ -68,11 +68,6 @@ class RemoteOffers:
         """Returns (node, host) for each remote host that takes a share of the messages for a subscriber's action."""
         return self._consumers.get((actor, action), [])
 
-    def actions(self, actor: ActorAddress) -> list[tuple[str, ...]]:
-        """Returns one list of an actor's actions for each node that hosts it. The lists differ during a deployment."""
-        offers = [offer for node in self.nodes(actor) for offer in self._by_node[node]]
-        return [offer.actions for offer in offers if offer.address == actor]
-
     @property
     def live(self) -> frozenset[str]:
         """The other live nodes that have announced their actors since they started, except read-only nodes."""

@@ -83,8 +83,9 @@ class Lifecycle:
 
     def activate(self, definition: ActorDefinition, host: Host, *, now_ns: int) -> Activation | None:
         """Activates an actor on a host. Returns None if the node is at `activations_max` and can evict nothing."""
-        if len(self.activations) >= self._activations_max and not self.evict(1, now_ns=now_ns):
-            return None
+        while len(self.activations) >= self._activations_max:  # evicting a register's activation frees no place here
+            if not self.evict(1, now_ns=now_ns):
+                return None
         if definition.address.parent:
             self._templates.setdefault(definition.address.system, {})[definition.address.parent] = None
             self._remember(definition.address)

@@ -207,7 +207,7 @@ class PeerCalls:
         _, address, action, type_url, payload, timeout_ms, extra = turn.call
         if turn.is_one_way:
             timeout_ms = ONE_WAY_TIMEOUT_MS
-        elif extra is not None and extra.is_kept and self._kernel.records_owners:
+        elif extra is not None and extra.is_kept:
             turn.deadline_ns = now_ns + (timeout_ms + self._kernel.options.timeout_max_ms) * MS_NS
             self._deadlines.add(turn.deadline_ns, turn.number)
             timeout_ms |= DURABLE_TIMEOUT_BIT

@@ -219,7 +219,7 @@ class Router:
                 message = f"node {self._placement.node} does not have the state of actor {address} yet"
                 self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
             return not needs_ballot
-        if caller is None or turn.tried or not needs_ballot or not self._kernel.all_support_work:
+        if caller is None or turn.tried or not needs_ballot:
             return False
         place = self._placement.where(
             address,
@@ -260,7 +260,7 @@ class Router:
         address = self._instances.resolve(turn.call[1])
         if address is not turn.call[1]:
             turn.call = (turn.call[0], address, *turn.call[2:])
-        if not _is_durable_effect(turn) and self._holds_or_refuses(turn, address, now_ns):
+        if self._holds_or_refuses(turn, address, now_ns):
             return
         if turn.call[6] is not None and turn.call[6].scheduled_ms:
             self._schedule(turn, now_ns)
@@ -431,16 +431,6 @@ class Router:
     def next_retry_ns(self) -> int | None:
         """Returns when `retry` should be called; None if no call is waiting to be routed."""
         return self._unplaced.next_ns()
-
-
-def _is_durable_effect(turn: Turn) -> bool:
-    """Whether this is a durable call that an actor requested, and that still has to be stored.
-
-    Such a call is normally written with the actor's state, but not while the mesh has older nodes. It is stored even if
-    its target is unknown, because the target may have a host by the due time.
-    """
-    extra, caller = turn.call[6], turn.caller
-    return extra is not None and extra.scheduled_ms > 0 and not extra.is_kept and caller is not None and caller.is_node
 
 
 def _is_refusal_silent(turn: Turn) -> bool:

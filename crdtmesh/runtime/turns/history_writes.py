@@ -60,11 +60,6 @@ class TailFull(Exception):
     """
 
 
-def has_new_format(kernel: Kernel) -> bool:
-    """Whether all nodes can read event metadata, view rows, and event blocks that are split over several entries."""
-    return kernel.records_owners
-
-
 def history_time_ms(kernel: Kernel) -> int:
     """Returns the time for event timestamps and retention: the voters' median clock.
 
@@ -82,7 +77,7 @@ def may_truncate(kernel: Kernel) -> bool:
     return kernel.lease.is_current
 
 
-def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchiveProgress:
+def progress_of(activation: Activation, life: int) -> ArchiveProgress:
     """Returns an activation's progress in archiving its history events.
 
     `life` is the history's generation. If it has changed because the actor was recreated, the progress is reset.
@@ -90,7 +85,6 @@ def progress_of(kernel: Kernel, activation: Activation, life: int) -> ArchivePro
     archive = activation.archive
     if archive is None or archive.life != life:
         archive = activation.archive = ArchiveProgress(life)
-    archive.may_split = has_new_format(kernel)
     return archive
 
 
@@ -120,7 +114,7 @@ def record_turn(
     if tail.last and (archive is None or archive.is_large):
         lineage = _archive_large_tail(kernel, activation, lineage, before)
     caller = kernel.name_of(turn)
-    if definition.records_states and has_new_format(kernel) and (metadata := _metadata_json(turn, after)):
+    if definition.records_states and (metadata := _metadata_json(turn, after)):
         caller += METADATA_SEPARATOR + metadata
         kernel.replica.require_format(6)
     ballot, now_ms = activation.claim.ballot, history_time_ms(kernel)
@@ -133,24 +127,19 @@ def record_turn(
     size_bytes = len(after.data) + result.events.size_bytes + _RESERVED_BYTES
     if size_bytes > VALUE_SIZE_BYTES_MAX and lineage.events.full_parts(tail.last):
         raise TailFull(f"the earlier events of actor {definition.address} are still being stored; call again")
-    archive = progress_of(kernel, activation, result.events.life)
+    archive = progress_of(activation, result.events.life)
     if not tail.last and FOLD_ACTION in definition.actions and before[:2] != definition.initial[:2]:
         archive.beginning = storable(BaseSnapshot(0, before.type_url, before.data), size_bytes)
     return result
 
 
-def state_events(
-    kernel: Kernel, activation: Activation, turn: Turn, states: tuple[OpaqueState, OpaqueState]
-) -> Sequence[Emitted]:
+def state_events(activation: Activation, turn: Turn, states: tuple[OpaqueState, OpaqueState]) -> Sequence[Emitted]:
     """Returns the event that records the whole state after a turn, for actors that Spawn calls "sourceable".
 
-    A sourceable actor passes its state to projections after every handler call, even if the state is unchanged. Older
-    nodes in the mesh may prevent storing the event. The turn then succeeds without it, because the actor has not asked
-    for a history.
+    A sourceable actor passes its state to projections after every handler call, even if the state is unchanged.
     """
     before, after = states
-    is_stored = activation.claim.has_ballot and kernel.all_support_work
-    if is_stored and (after != before or turn.kind is TurnKind.HANDLER):
+    if activation.claim.has_ballot and (after != before or turn.kind is TurnKind.HANDLER):
         return (plain_event(after.type_url, after.data),)
     return ()
 
@@ -179,7 +168,7 @@ def record_row(
     key, definition, log = activation.key, activation.definition, lineage.rows
     assert key is not None
     table = kernel.view_tables.get(definition.address)
-    if table is None or not (activation.claim.has_ballot and has_new_format(kernel)):
+    if table is None or not activation.claim.has_ballot:
         return lineage if log is None else lineage._replace(rows=log._replace(is_partial=True))
     if log is None:
         # A new table needs a higher generation number (`epoch`) than a table that has expired with the state. The
@@ -222,7 +211,7 @@ def _archive_large_tail(kernel: Kernel, activation: Activation, lineage: Lineage
     moves them in a separate write. Returns the state's embedded metadata afterwards.
     """
     tail = lineage.events
-    archive = progress_of(kernel, activation, tail.life)
+    archive = progress_of(activation, tail.life)
     archivable_bytes = sum([len(part) for _, part in tail.full_parts(archive.confirmed)])
     if archivable_bytes < VALUE_SIZE_BYTES_MAX // 8 or activation.claim.write_count >= WRITES_MAX:
         return lineage
@@ -250,7 +239,7 @@ def storable(base: BaseSnapshot, value_bytes: int) -> BaseSnapshot:
 
 def record_update(kernel: Kernel, activation: Activation, turn: Turn, lineage: Lineage) -> Lineage:
     """Records a history event for a change that bypassed the actor's handlers, such as `State.Update`."""
-    progress_of(kernel, activation, lineage.events.life)
+    progress_of(activation, lineage.events.life)
     caller, ballot = kernel.name_of(turn), activation.claim.ballot
     return recorded(lineage, (UPDATED, "", b""), (), caller=caller, ballot=ballot, wall_ms=history_time_ms(kernel))
 
@@ -281,7 +270,7 @@ def needs_truncation(kernel: Kernel, activation: Activation, lineage: Lineage) -
     assert key is not None
     if not history_ms or not has_events_before(kernel.replica, key, history_time_ms(kernel) - history_ms):
         return False
-    progress_of(kernel, activation, lineage.events.life)
+    progress_of(activation, lineage.events.life)
     check_retention(kernel, activation)
     return True
 

@@ -15,7 +15,7 @@ outcomes:
 - `not_applied` if the lineage lacks the write and the confirmed value has a higher ballot than the write.
 - `unknown` if the deadline passes first, or if the lineage no longer reaches back to the write. A lost write is also
   `unknown` if it has an operation id, because another attempt may still succeed, or if it changed other entries too.
-  A write without a ballot, in a mesh with older nodes, is `unknown` at once, because no lineage records it.
+  A write without a ballot is `unknown` at once, because no lineage records it.
 
 A confirmed value with the same ballot does not prove that a write is lost:
 

@@ -5,7 +5,7 @@ stateless actor, and the messages that clients publish. In both cases the calls 
 resolved, because a target may have no host for a while. If the calls cannot be stored, the turn fails.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 from crdtmesh.common.call_metadata import (
@@ -48,11 +48,6 @@ from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 # The metadata keys that apply only to a turn's own call. The calls that the turn makes inherit all other keys.
 _OWN: Final = ONE_CALL | NOT_INHERITED
 
-_UPGRADE_NEEDED: Final = (
-    "not all nodes are known to support durable messages and jobs; call again, or upgrade the nodes that "
-    "crdtmesh status lists"
-)
-
 
 class Publisher(Protocol):
     """Converts durable messages into outbox calls; see `durable.messages.source`."""
@@ -64,31 +59,29 @@ class Publisher(Protocol):
         """Returns a durable message as one outbox call per consumer group, to be stored in the shard of `state`."""
 
 
+class NamedCalls(Protocol):
+    """Finds stored calls by their caller-chosen id; see `durable.call_index`."""
+
+    def named(self, system: str, call_id: str) -> list[EntryKey]:
+        """Returns the keys of the stored calls with this id."""
+
+    def changed(self, key: EntryKey, *, is_stored: bool) -> None:
+        """Records that a call was stored or removed."""
+
+
 class OutboxCalls:
-    """Builds the durable calls that a turn requests, so that they can be written atomically with its changes.
+    """Builds the durable calls that a turn requests, so that they can be written atomically with its changes."""
 
-    Attributes:
-        all_support_calls: all known nodes support outbox calls.
-        calls_named: takes a system and a caller-chosen call id, and returns the keys of the stored calls with that id.
-        index_call: takes the key of a call that is about to be written, so that `calls_named` finds the call before
-            the replica reports the write.
-    """
-
-    def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher) -> None:
+    def __init__(self, kernel: Kernel, instances: Instances, messages: Publisher, index: NamedCalls) -> None:
         self._kernel = kernel
         self._instances = instances
         self._messages = messages
-        self.all_support_calls = False
-        self.calls_named: Callable[[str, str], list[EntryKey]] = lambda system, call_id: []
-        self.index_call: Callable[[EntryKey], None] = lambda key: None
+        self._index = index
 
     def take(self, turn: Turn, workflow: Workflow, state: EntryKey) -> Workflow | None:
-        """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None.
-
-        Nothing is moved while the mesh has an older node that does not support outbox calls.
-        """
+        """Moves the durable calls among a turn's requested effects to its outbox. Returns the rest, or None."""
         has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
-        if not self.all_support_calls or not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
+        if not (has_message or any(effect.scheduled_ms for effect in workflow.effects)):
             return workflow
         if not turn.outbox_calls:
             kept = [pair for pair in enumerate(workflow.effects) if pair[1].scheduled_ms]
@@ -101,7 +94,7 @@ class OutboxCalls:
                     calls.append(self._durable_call(turn, number, effect))
             if any(CALL_ID_METADATA in effect.metadata for _, effect in kept):
                 for call in calls:  # the next turn in the same batch of results may replace or cancel the call
-                    self.index_call(call.part(state)[0])
+                    self._index.changed(call.part(state)[0], is_stored=True)
             if workflow.broadcast is not None and has_message:
                 calls += self._messages.calls(workflow.broadcast, turn.call[1], self.turn_name(turn), state)
             turn.outbox_calls = tuple(calls)
@@ -134,20 +127,16 @@ class OutboxCalls:
                 return ErrorCode.INVALID_REQUEST, problem
         broadcast = workflow.broadcast
         if broadcast is not None and broadcast.is_kept:
-            if self._kernel.all_support_work:
-                return self._messages.refusal(turn.call[1].system, broadcast)
-        elif self._kernel.all_support_work or all(JOB_METADATA not in effect.metadata for effect in workflow.effects):
-            return None
-        return ErrorCode.INVALID_OPERATION, _UPGRADE_NEEDED
+            return self._messages.refusal(turn.call[1].system, broadcast)
+        return None
 
     def record_result(self, turn: Turn, type_url: str, payload: bytes, changes: Operations) -> None:
         """Sets the result that is stored with a turn's operation id, so that a retry gets the same reply.
 
         If the result is too large, or the turn delegates its reply to another actor, only the marker `STATE_REPEATED`
-        is stored. Nothing is set if the turn delivers an event to a projection, or while the mesh has an older node
-        that does not support outbox calls.
+        is stored. Nothing is set if the turn delivers an event to a projection.
         """
-        if turn.operation_id and self.all_support_calls and delivery_in(turn.operation_id) is None:
+        if turn.operation_id and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
             is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
@@ -163,7 +152,7 @@ class OutboxCalls:
         """
         system, call_id = effect.actor.system or turn.call[1].system, effect.metadata[CALL_ID_METADATA]
         calls = [call for call in calls if not is_named(call, system, call_id)]
-        keys = self.calls_named(system, call_id)
+        keys = self._index.named(system, call_id)
         entry = self._kernel.replica.written(state) if state.type_name == OPAQUE_TYPE else None
         # Also cancel the calls that are still embedded in the state. They get their own entries before the cancellation
         # runs.
@@ -184,7 +173,7 @@ class OutboxCalls:
         name = self._name(turn, number, effect)
         actor, extra = self.called(turn, number, effect, name)
         at_ms, metadata, now_ms = effect.scheduled_ms, extra.metadata, self._kernel.agreed_ms
-        if JOB_METADATA in metadata and at_ms > now_ms and self._kernel.records_owners:
+        if JOB_METADATA in metadata and at_ms > now_ms:
             # A delayed job is submitted at once, so that its id can be awaited and cancelled before it is due.
             at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
         call = stored_call(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
@@ -208,14 +197,10 @@ class OutboxCalls:
         metadata = {}
         if passed_on is not None:
             metadata = {name: text for name, text in passed_on.metadata.items() if name not in _OWN}
-        if effect.scheduled_ms and self.takes_ids(actor):
+        if effect.scheduled_ms:
             metadata[OPERATION_METADATA] = name or self._name(turn, number, effect)
         metadata.update(effect.metadata)
         return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)
-
-    def takes_ids(self, actor: ActorAddress) -> bool:
-        """Returns True if calls of an actor may have an operation id. Older nodes refuse ids for stateless actors."""
-        return self.all_support_calls or self._instances.has_state(actor)
 
     def _name(self, turn: Turn, number: int, effect: Invocation) -> str:
         return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)

@@ -23,7 +23,6 @@ from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.durable_calls import companion_parts
-from crdtmesh.runtime.state.history.recording import UPGRADE_NEEDED
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
@@ -169,7 +168,7 @@ class Results:
         after = before if effects is None or effects.state is None else before.followed_by(effects.state)
         emitted = () if effects is None else effects.events
         if definition.records_states:
-            emitted = state_events(self._kernel, activation, turn, (before, after))
+            emitted = state_events(activation, turn, (before, after))
         beginning = (
             None if effects is None or turn.kind is not TurnKind.OWN else requested_base(activation, effects, lineage)
         )
@@ -183,14 +182,10 @@ class Results:
         if activation.asks_majority and view.is_detached:
             self.refuse_preempted(activation, turn)
             return False
-        is_kept = activation.claim.has_ballot and self._kernel.all_support_work
         has_events = bool(emitted) or (definition.records_calls and after != before)
-        if has_events and not is_kept:
-            # The handler has run, but its events cannot be stored until older nodes are upgraded. A peer must not get
-            # `no_host`, because it would assume that the handler has not run, and would send the call again.
-            is_routed = turn.caller is not None and turn.caller.peer is not None
-            code = ErrorCode.UNDONE if is_routed else ErrorCode.NO_HOST
-            self.refuse(activation, turn, code, f"actor {definition.address} {UPGRADE_NEEDED}")
+        if has_events and not activation.claim.has_ballot:
+            message = f"actor {definition.address} writes without a majority, so it cannot record events"
+            self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
             return False
         if activation.archive is not None:
             value_bytes = len(after.data) + lineage.events.size_bytes

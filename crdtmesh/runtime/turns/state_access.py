@@ -43,10 +43,7 @@ NOTHING_SHOWN: Final = (NO_PAYLOAD, b"")
 
 _UNREADABLE: Final = "the state could not be encoded; the node's log says why"
 
-_NO_BALLOT: Final = (
-    "compare_and_set and swap need ballots on all voters: upgrade the nodes that crdtmesh status lists; "
-    "an actor that writes without a majority has no ballots"
-)
+_NO_BALLOT: Final = "compare_and_set and swap need a majority, but this entry's actor writes without one"
 
 # The timeout for loading a state from a majority. A reachable majority responds within a round trip, so the waiting
 # calls can fail long before their own default timeout of one minute.
@@ -61,7 +58,6 @@ class StateAccess:
         displaced: multi-entry updates that wait until all their entries have a ballot. `Lifecycle` retries them.
         loads: the activations that are loading their state, by the id of the request. The runtime removes them on
             completion.
-        has_ballots: all voters support ballots, so activations write under a ballot.
         pauses: the activations that are backing off before they request a ballot.
     """
 
@@ -77,7 +73,6 @@ class StateAccess:
         self.activations: dict[EntryKey, Activation] = {}
         self.displaced: list[Turn] = []
         self.loads: dict[Hashable, Activation] = {}
-        self.has_ballots = False
         self.pauses = BallotBackoff(kernel.timers)
 
     def load(self, activation: Activation, *, now_ns: int) -> bool:
@@ -98,13 +93,10 @@ class StateAccess:
         ticket = ("load", self._loads)
         self.loads[ticket] = activation
         found = self._ballot(activation.key)
-        # If the stored value was written under a ballot, request a ballot even if some voter does not support ballots.
-        # A write without a ballot would always lose to that value.
-        takes_ballot = self.has_ballots or found > NO_BALLOT
         ballot = activation.claim.ballot if activation.claim.write_count < WRITES_MAX else NO_BALLOT
         self._replica.prepare(
             activation.key,
-            ballot if takes_ballot else None,
+            ballot,
             above=found,
             ticket=ticket,
             timeout_ns=LOAD_TIMEOUT_NS,
@@ -117,11 +109,7 @@ class StateAccess:
         The activation gets the promised `ballot`, if any. But if the loaded state has an even higher ballot, the load
         starts again.
         """
-        if ballot is None:
-            if not activation.claim.has_ballot:
-                # One voter may have refused this activation's write because it had promised a ballot. No voter of this
-                # majority has promised one, so stop reloading. Each further reload would find the same.
-                activation.claim.needs_reload = False
+        if ballot is None:  # the load has failed
             return True
         assert activation.key is not None
         found = self._ballot(activation.key)

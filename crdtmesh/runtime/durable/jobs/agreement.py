@@ -140,11 +140,8 @@ class JobAgreement:
     def _decides_alone(self, job: Job) -> bool:
         """Whether this node may make a job's outcome final without asking the voters.
 
-        It may if no other node can give the job a different outcome. It also may while the job follows the rules of
-        older nodes, which use no ballots.
+        It may if no other node can give the job a different outcome.
         """
-        if self._store.is_legacy(job):
-            return True
         if job.node != self._here:
             return False
         ballot = job.ballot

@@ -11,6 +11,7 @@ from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.runtime.durable.jobs.records import Job
 from crdtmesh.runtime.durable.jobs.store import JobStore
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.routing.peers import PeerCalls
@@ -30,7 +31,9 @@ class Failover:
             exactly two voters, it may instead run their jobs without becoming their owner.
     """
 
-    def __init__(self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls) -> None:
+    def __init__(
+        self, kernel: Kernel, store: JobStore, instances: Instances, routes: PeerCalls, witnesses: Witnesses
+    ) -> None:
         self._kernel = kernel
         self._lease = kernel.lease
         self._here = kernel.placement.node
@@ -38,6 +41,7 @@ class Failover:
         self._hosts = instances.hosts
         self._offers = instances.remote_offers
         self._routes = routes
+        self._witnesses = witnesses
         self._missing_since: dict[str, int] = {}
         self._voters: frozenset[str] = frozenset()
         self.failed: frozenset[str] = frozenset()
@@ -69,7 +73,7 @@ class Failover:
             return False
         if self._lease.is_survivor:
             return True
-        if node not in self._offers.read_only and not self._kernel.is_missing(node):
+        if node not in self._offers.read_only and not self._witnesses.is_missing(node):
             return False
         return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
 
@@ -99,8 +103,6 @@ class Failover:
         """
         address = ActorAddress(MESH_SYSTEM, job.id)
         has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
-        if self._store.is_legacy(job):
-            return has_host and self._kernel.placement.owns(address, offering)
         voters = self._lease.voters
         if self._here not in voters or self.is_protected(job):
             return False

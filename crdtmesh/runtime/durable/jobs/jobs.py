@@ -31,11 +31,12 @@ from crdtmesh.runtime.durable.jobs.attempts import MS_NS, Attempts
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.initialization import Initialization
 from crdtmesh.runtime.durable.jobs.ready import Lane, ReadyJobs
-from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind, Run
+from crdtmesh.runtime.durable.jobs.records import CANCELLED, DROPPED, Job, Kind
 from crdtmesh.runtime.durable.jobs.slots import Slots
 from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.jobs.waiters import JobWaiters
 from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallerId, CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
@@ -43,7 +44,6 @@ from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Host, Turn
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
-from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -77,7 +77,7 @@ class Jobs:
         instances: Instances,
         lifecycle: Lifecycle,
         router: Router,
-        routes: PeerCalls,
+        witnesses: Witnesses,
         turns: Turns,
         replies: Replies,
     ) -> None:
@@ -91,8 +91,8 @@ class Jobs:
         self._waiters = JobWaiters(replies)
         self._ready = ReadyJobs()
         self._initialization = Initialization(kernel, lifecycle)
-        self._failover = Failover(kernel, store, instances, routes)
-        self._slots = Slots(kernel, store, instances=instances, routes=routes, router=router)
+        self._failover = Failover(kernel, store, instances, router.routes, witnesses)
+        self._slots = Slots(kernel, store, instances=instances, routes=router.routes, router=router)
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
         self._attempts = Attempts(
             kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after
@@ -259,8 +259,8 @@ class Jobs:
                 self._secure(record)
             else:
                 self._without_call(record)
-        elif self._is_heir(job) and not self._index.is_delayed(name):
-            self._take_over(record)
+        elif self._is_heir(job) and not self._index.is_delayed(name) and not self._lease.is_survivor:
+            self._agreement.request_ballot(name)
         lane = self._lane_of(self._store.find(name))
         if lane is None:
             self._ready.remove(name)
@@ -272,7 +272,7 @@ class Jobs:
         """Whether the owner of a job has failed, and this node should run the job in its place."""
         if not self._failover.is_orphan(job):
             return False
-        return (self._lease.is_survivor and not self._store.is_legacy(job)) or self._failover.is_successor(job)
+        return self._lease.is_survivor or self._failover.is_successor(job)
 
     def _pursue_end(self, record: Record, *, is_overdue: bool) -> None:
         job = record.job
@@ -315,13 +315,6 @@ class Jobs:
         else:
             self._review_after(job.id, 60 * CHECK_NS)
 
-    def _take_over(self, record: Record) -> None:
-        job = record.job
-        if self._store.is_legacy(job):
-            self._store.write(record, job._replace(node=self._here, run=Run(lost_count=job.run.lost_count)))
-        elif not self._lease.is_survivor:
-            self._agreement.request_ballot(job.id)
-
     def _lane_of(self, record: Record | None) -> Lane | None:
         """Returns the queue (`Lane`) in which a job should wait for a host; None if this node may not start it."""
         if record is None or not record.has_call or record.job.ending is not None:
@@ -349,7 +342,7 @@ class Jobs:
     def _may_start_as_survivor(self, job: Job) -> bool:
         if job.node != self._here and not self._failover.is_orphan(job):
             return False
-        return self._lease.is_survivor and not self._store.is_legacy(job)
+        return self._lease.is_survivor
 
     # --- dispatching
 

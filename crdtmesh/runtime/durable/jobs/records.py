@@ -7,7 +7,7 @@ and readers take the version with the highest rank. Clocks therefore never decid
 |---|---|
 | `submitted:NODE` | A submission that has not been claimed under a ballot. |
 | `final:submitted:NODE` | Its outcome, decided by an isolated node. |
-| `job`, `keeper`, `run`, `end`, `more` | The legacy format, written while a node lacks `Ability.OWNERSHIP`. |
+| `job`, `keeper`, `run`, `end`, `more` | The legacy format of version 0.1.0, which is only read. |
 | `ballot:HEX` | The owner and, once proposed, the outcome. Ballot zero (`ballot:`) needs no promise. |
 | `final:failover:NODE` | An outcome decided by the survivor of two voters. |
 | `final:ballot:HEX` | The outcome that a majority has confirmed. |
@@ -267,21 +267,9 @@ def operations(job: Job) -> list[Operation]:
     flags = job.is_claimed | job.is_local << 1 | job.is_placed << 2 | job.crashes << 3
     more: list[PlainValue] = [job.generation, job.asked_ms, job.due_ms, job.priority, job.attempt, job.failures, flags]
     more += [job.reason, job.traceback]
-    ending = _plain_ending(job.ending)
-    if job.label != LEGACY:
-        value = [*job.actor, job.action, job.at_ms, job.node, *job.run, *more, ending]
-        return [Operation("put", (FINAL + job.label if job.is_final else job.label, value))]
-    return [
-        Operation("put", ("keeper", job.node)),
-        Operation("put", ("run", [*job.run])),
-        Operation("put", ("more", more)),
-        Operation("put", ("end", ending)) if job.is_final else Operation("remove", ("end",)),
-    ]
-
-
-def legacy_target(job: Job) -> Operation:
-    """Returns the map operation that stores a new job's actor, action and due time in the format of older releases."""
-    return Operation("put", ("job", [*job.actor, job.action, job.at_ms]))
+    assert job.label != LEGACY
+    value = [*job.actor, job.action, job.at_ms, job.node, *job.run, *more, _plain_ending(job.ending)]
+    return [Operation("put", (FINAL + job.label if job.is_final else job.label, value))]
 
 
 def versions_in(job: str, record: Mapping[str, Any]) -> list[Job]:

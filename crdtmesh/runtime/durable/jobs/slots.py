@@ -13,8 +13,7 @@ from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT, StateKind
 from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.durable.retry import UPGRADE_MS_MAX
-from crdtmesh.runtime.durable.scheduler import UNKNOWN_ACTOR_NS
+from crdtmesh.runtime.durable.retry import UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
@@ -72,7 +71,7 @@ class Slots:
         kind, hosts = job.kind, self._usable_hosts(job)
         may_transfer = may_transfer and not (job.is_placed and kind in self._held_until)
         if not hosts:
-            node = self._least_loaded(job, JOB_CONCURRENCY_DEFAULT)[1] if may_transfer else ""
+            node = self._least_loaded(job)[1] if may_transfer else ""
             return node or None
         limit = hosts[0].definition(job.actor).concurrency_limit(job.action)
         free = [
@@ -83,7 +82,7 @@ class Slots:
             return host
         if not self._kernel.lease.is_current:  # without a majority, the other node may be unreachable too
             return host
-        utilisation, node = self._least_loaded(job, limit)
+        utilisation, node = self._least_loaded(job)
         own = 1.0 if host is None else sum(_busy(each, kind) for each in hosts) / (limit * len(hosts))
         return node if node and utilisation < min(own, 1.0) else host
 
@@ -119,20 +118,13 @@ class Slots:
         hosts = self._hosts.with_latest_definition(job.actor)
         return [host for host in hosts if not host.is_finishing and _host_can_run(host, job)]
 
-    def _least_loaded(self, job: Job, limit: int) -> tuple[float, str]:
-        """Returns (jobs / capacity, name) of the least loaded other node that can run a job, or else (0.0, "").
-
-        An older node does not announce its capacity, so `limit` is assumed. It gets only jobs that are stored in the
-        old format, because it cannot read the others.
-        """
+    def _least_loaded(self, job: Job) -> tuple[float, str]:
+        """Returns (jobs / capacity, name) of the least loaded other node that can run a job, or else (0.0, "")."""
         found: list[tuple[float, str]] = []
         for node, offer in self._offers.by_node(job.actor).items():
             if not _can_run(offer.actions, offer.state, job):
                 continue
-            if offer.job_hosts is None:
-                slots = limit if self._store.is_legacy(job) else 0
-            else:
-                slots = offer.job_hosts * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
+            slots = (offer.job_hosts or 0) * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
             if slots and node in self._routes.reachable:
                 found.append((self._store.index.load(job.kind, node) / slots, node))
         return min(found, default=(0.0, ""))

@@ -187,10 +187,6 @@ class JobStore:
 
     # --- writing; on a read-only node nothing is written
 
-    def is_legacy(self, job: Job) -> bool:
-        """Whether a job follows the rules of older nodes, which use no ballots and let the last write win."""
-        return job.label == LEGACY and not self._kernel.records_owners
-
     def create(self, job: Job, call: ScheduledCall, *, has_record: bool) -> None:
         """Stores a new job's record with its call (which holds the argument), or only the call if the record exists.
 
@@ -202,8 +198,6 @@ class JobStore:
             self._replica.apply(Update(call.key, storing), wall_ms=self._kernel.wall_ms)
             return
         key, operations = records.key_of(job.id), records.operations(job)
-        if job.label == LEGACY:
-            operations.append(records.legacy_target(job))
         is_fresh = self._replica.written(key) is None and self._replica.written(call.key) is None
         self._replica.apply(
             Update(key, sized(operations), companions=[(call.key, storing)]), wall_ms=self._kernel.wall_ms
@@ -220,7 +214,7 @@ class JobStore:
 
         Returns the replication event, or None if the node is read-only.
         """
-        job, key = self._upgraded(job), records.key_of(job.id)
+        job, key = _upgraded(job), records.key_of(job.id)
         superseded: Sequence[str] = ()
         if job.label != record.job.label and not job.label.startswith(FAILOVER):
             superseded = records.LEGACY_KEYS if record.job.label == LEGACY else (record.job.label,)
@@ -232,10 +226,9 @@ class JobStore:
 
     def finish(self, record: Record, job: Job) -> None:
         """Stores a job's outcome as final. The same atomic write removes the job's call or makes it a dead letter."""
-        job = self._upgraded(job)._replace(is_final=True, run=Run(False, 0, job.run.fraction, job.run.text))
+        job = _upgraded(job)._replace(is_final=True, run=Run(False, 0, job.run.fraction, job.run.text))
         operations = records.operations(job)
-        if job.label != LEGACY:
-            operations += _removals([key for key in record.keys if key != FINAL + job.label])
+        operations += _removals([key for key in record.keys if key != FINAL + job.label])
         key, call = records.key_of(job.id), self.call_of(job)
         for other in record.versions:
             if other.at_ms != job.at_ms and self._replica.peek(other.call_key) is not None:
@@ -273,9 +266,6 @@ class JobStore:
             if call is not None and records.number_in(call.about.notes, ASKED_NOTE) == job.asked_ms:
                 self._apply(job.id, Update(call.key, _CLEAR))
 
-    def _upgraded(self, job: Job) -> Job:
-        return job._replace(label=BALLOT) if job.label == LEGACY and self._kernel.records_owners else job
-
     def _apply(self, job: str, update: Update, sole: Job | None = None) -> EventRun | None:
         """Applies an update to a job's entries, and refreshes the index. Returns None if the node is read-only.
 
@@ -291,9 +281,14 @@ class JobStore:
     def _written(self, key: EntryKey, job: Job) -> CachedRecord | None:
         """Builds a job's record from the version that was just written as its only content, to avoid decoding it."""
         entry = Observed(self._replica, key)
-        if entry.view is None or job.label == LEGACY or isinstance(job.ending, CallFailure):
-            return self._read(job.id)  # old-format jobs and failures lose fields when stored, so read them back
+        if entry.view is None or isinstance(job.ending, CallFailure):
+            return self._read(job.id)  # failures lose fields when stored, so read them back
         return self._combine(entry, [job], (FINAL + job.label if job.is_final else job.label,))
+
+
+def _upgraded(job: Job) -> Job:
+    """Returns a job as it is written. A job that was read in the legacy format continues under ballot zero."""
+    return job._replace(label=BALLOT) if job.label == LEGACY else job
 
 
 def _removals(keys: Sequence[str]) -> list[Operation]:

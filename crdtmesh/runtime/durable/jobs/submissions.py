@@ -100,11 +100,8 @@ class Submissions:
         """Returns a new job as it is first stored, with its initial ballot if it can have one.
 
         If no other node can have a job with this id, the job gets ballot zero, which needs no consensus round, and may
-        start at once. Otherwise this node must first claim the job under a ballot. While the mesh has older nodes, the
-        job is returned unchanged, in the legacy format.
+        start at once. Otherwise this node must first claim the job under a ballot.
         """
-        if not self._kernel.records_owners:
-            return job
         lease = self._kernel.lease
         is_only_voter = lease.is_current and lease.voters <= {job.node}
         if is_new or (is_only_voter and self._kernel.replica.promised(key_of(job.id)) == NO_BALLOT):
@@ -116,9 +113,6 @@ class Submissions:
         if self._instances.has_state(job.actor):
             message = "a job must be an action of a stateless actor, because it runs concurrently with other calls"
             return ErrorCode.INVALID_REQUEST, f"{message}; actor {job.actor} has a state"
-        if not self._kernel.all_support_work:
-            message = "jobs wait for a node of an older version, which would lose them; `crdtmesh status` names it"
-            return ErrorCode.LIMIT_REACHED, message
         if self._store.results_bytes >= ANSWERS_BYTES_MAX:
             message = f"stored job results take {ANSWERS_BYTES_MAX} bytes, which is the limit"
             return ErrorCode.LIMIT_REACHED, f"{message}; submit later, and use a shorter result_ttl"

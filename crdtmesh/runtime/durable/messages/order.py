@@ -58,10 +58,6 @@ class MessageOrder:
         # latest such catch-up round, and `_covered` has the processes whose first message arrived before it began.
         self._round = 0
         self._covered: set[bytes] = set()
-        # `_awaited` has the peers whose events the catch-up still lacked at the last check. `_unlinked_until_ns` is the
-        # end of the wait for such a peer after its link went down.
-        self._awaited: set[str] = set()
-        self._unlinked_until_ns = 0
 
     def arrived(self, block: EntryKey, dot: Dot) -> None:
         """Records a message's arrival, from which its wait for missing predecessors is timed.
@@ -83,11 +79,10 @@ class MessageOrder:
         if run in self._cleared or run == self._replica.replica_id or run in kernel.earlier_runs:
             return False
         arrived_ns = self._arrived_ns.setdefault(run, kernel.now_ns)
-        self._check_awaited_peers()
         if run not in self._covered:
             self._round, self._covered = kernel.lease.begin_catch_up(), set(self._arrived_ns)
         linked = self._linked()
-        may_wait = kernel.now_ns < max(arrived_ns + MISSING_NS_MAX, self._unlinked_until_ns)
+        may_wait = kernel.now_ns < arrived_ns + MISSING_NS_MAX or kernel.lease.was_interrupted_within(MISSING_NS_MAX)
         # A read-only peer does not answer catch-up requests, so it is left out. A voter that does not count toward
         # quorum yet does not answer either. If this node has no majority, the wait below therefore has a time limit.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
@@ -98,18 +93,6 @@ class MessageOrder:
             return True  # an unlinked node may be the publisher, and have the earlier messages
         self._cleared.add(run)
         return False
-
-    def _check_awaited_peers(self) -> None:
-        """Restarts the wait for earlier runs if the link to a peer went down while the catch-up lacked its events.
-
-        A peer that has not listed any events is ignored, so that the failover from a crashed node is not delayed.
-        """
-        lease, linked = self._kernel.lease, self._linked()
-        peers = self._awaited.union(peer for peer in lease.awaited_peers() if peer in linked)
-        awaited = {peer for peer in peers if not lease.has_caught_up_with(self._round, (peer,))}
-        self._awaited = awaited.intersection(linked)
-        if self._awaited != awaited:
-            self._unlinked_until_ns = self._kernel.now_ns + MISSING_NS_MAX
 
     def _has_gap(self, block: EntryKey, dot: Dot) -> bool:
         """Whether this node still waits for a replication event that the same process wrote earlier in this shard.
@@ -156,4 +139,7 @@ class MessageOrder:
             self._repairable.remove(source)
             for _ in range(len(late)):
                 late.append((now_ns, late.popleft()[1]))
+        # Gaps are not checked while a queue's new owner catches up, so `_repairable` misses a link that fails then.
+        if self._kernel.lease.was_interrupted_within(MISSING_NS_MAX):
+            return True
         return now_ns < late[0][0] + GAP_RECHECK_NS + MISSING_NS_MAX

@@ -60,7 +60,6 @@ class ArchiveProgress:
         check_ns: the monotonic time of the next check for expired events.
         unfolded: the host must replay the events up to this sequence number to compute a base snapshot; 0 for none.
         is_large: the events embedded in the latest write exceed LARGE_TAIL_BYTES.
-        may_split: all nodes can read a block of events that is split over several entries.
     """
 
     __slots__ = (
@@ -75,7 +74,6 @@ class ArchiveProgress:
         "is_large",
         "latest",
         "life",
-        "may_split",
         "unfolded",
     )
 
@@ -84,7 +82,7 @@ class ArchiveProgress:
         self.latest = self._previous = UnconfirmedEvents(self, 0, 0)
         self.beginning: BaseSnapshot | None = None
         self.confirmed = self.cut = self.begun = self.unfolded = self.check_ns = 0
-        self.is_large = self.may_split = False
+        self.is_large = False
         # The archived events and snapshots before this sequence number have been removed from their entries.
         self._cleared = 0
         # The highest sequence number for which the host was asked for a base snapshot.
@@ -106,7 +104,7 @@ class ArchiveProgress:
             parts = tail.full_parts(self.confirmed)
             if parts:
                 entry = replica.read(open_key(state, tail.life))
-                companions += archive_changes(state, tail, entry, parts, may_split=self.may_split)
+                companions += archive_changes(state, tail, entry, parts)
                 tail = tail.without(self.confirmed)
         if self.cut > tail.begin:
             tail = tail.beginning_at(self.cut)

@@ -151,7 +151,7 @@ def part_of(kept: object) -> bytes:
 
 
 def archive_changes(
-    state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]], *, may_split: bool = True
+    state: EntryKey, tail: Tail, entry: EntryView | None, parts: Sequence[tuple[int, bytes]]
 ) -> list[Part]:
     """Returns the changes that archive `parts`, which are numbered groups of `PART` consecutive events.
 
@@ -160,7 +160,6 @@ def archive_changes(
 
     Args:
         entry: the open block.
-        may_split: whether parts may get their own entries. False while an older node cannot read them.
     """
     held = {number: kept for number, kept in numbered(entry).items() if isinstance(kept, bytes)}
     new = {number: _compressed(part) for number, part in parts}
@@ -169,10 +168,10 @@ def archive_changes(
     for block in sorted({number // PARTS for number in waiting}):
         numbers = range(max(block * PARTS, tail.begin // PART), (block + 1) * PARTS)
         found = [waiting[number] for number in numbers if number in waiting]
-        if found and len(found) == len(numbers) and not (may_split and sum(map(len, found)) > SHARED_BYTES_MAX):
+        if found and len(found) == len(numbers) and sum(map(len, found)) <= SHARED_BYTES_MAX:
             events = b"".join([part_of(waiting.pop(number)) for number in numbers])
             own.append((block_key(state, tail.life, block), [Operation("set", (packed(events),))]))
-    if may_split and sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
+    if sum(map(len, waiting.values())) > SHARED_BYTES_MAX:
         # An earlier release may have left up to 4 MiB of events in the unfinished block's entry, more than one write
         # can copy. These events are therefore moved out over several writes.
         copied_bytes = 0

@@ -25,11 +25,6 @@ EVENT_BYTES_MAX: Final = 32 * 1024
 It must be small, because the latest events, about 80 in the worst case, are embedded in every write of the state.
 """
 
-UPGRADE_NEEDED: Final = (
-    "keeps a history, which older nodes would lose: update those that crdtmesh status names; nothing was changed"
-)
-"""The error for calls to an actor with a history while the mesh has a node of an older version."""
-
 
 class Emitted(NamedTuple):
     """An event that an action emits: its kind, and the fields of a protobuf Any."""

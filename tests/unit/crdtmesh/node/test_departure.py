@@ -28,7 +28,7 @@ def voters_at(name: str, engine: Engine) -> Voters:
 
 async def departed(name: str, engine: Engine, peers: Collection[str]) -> bool:
     voters = voters_at(name, engine)
-    own = Removals(engine, voters, older=lambda: (), wall_ms=lambda: 1_000)
+    own = Removals(engine, voters, wall_ms=lambda: 1_000)
     return await depart(own, peers)
 
 
@@ -124,7 +124,7 @@ async def test_member_is_removed_by_force_only_while_it_is_alive_or_no_majority_
     nodes = await mesh("a", "b", "c")
     separate(nodes, "a")
     engine, voters, members = nodes["a"], voters_at("a", nodes["a"]), Members("a")
-    own = Removals(engine, voters, older=lambda: (), wall_ms=lambda: 1_000)
+    own = Removals(engine, voters, wall_ms=lambda: 1_000)
 
     async def remove(name: str, members: Members, *, is_forced: bool = False) -> list[str]:
         return await departure.remove_member(own, members, name, is_forced=is_forced)
@@ -167,7 +167,7 @@ async def test_leaving_node_hands_its_state_over_first(monkeypatch: pytest.Monke
         assert ["a", "b"] == voters.of(MESH_SYSTEM), "the node stays a voter until a peer has all its data"
         return {"b": told.pop(0)}
 
-    await departure.leave(Removals(nodes["a"], voters, older=lambda: (), wall_ms=lambda: 1_000), ["b"], lacking=lacking)
+    await departure.leave(Removals(nodes["a"], voters, wall_ms=lambda: 1_000), ["b"], lacking=lacking)
     assert [] == told
     assert ["b"] == voters.of(MESH_SYSTEM)
 

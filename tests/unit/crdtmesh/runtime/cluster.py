@@ -22,13 +22,9 @@ class Cluster:
     def __init__(self, actor: ActorDefinition = DEFINITION, **options: Any) -> None:
         self.nodes = {name: Node(name, **options) for name in "abc"}
         self.hosts = {name: node.connect(actor) for name, node in self.nodes.items()}
-        for name, node in self.nodes.items():
-            node.enlist(name)
         self.links: set[frozenset[str]] = set()
         self.late: dict[str, list[bytes]] = {}
         self.join("ab", "ac", "bc")
-        for node in self.nodes.values():
-            node.runtime.use_ballots(has_ballots=True)
 
     def join(self, *pairs: str) -> None:
         for one, other in map(tuple, pairs):
@@ -77,7 +73,6 @@ class Cluster:
     def leave_to(self, owner: str) -> None:
         """Makes one node the only host of the till, and tells the other nodes."""
         for name, node in self.nodes.items():
-            node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
             if name != owner:
                 node.lose(self.hosts[name])
                 node.runtime.remote_offers_changed({owner: self.nodes[owner].runtime.offers()})

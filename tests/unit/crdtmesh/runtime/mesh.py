@@ -93,9 +93,12 @@ class SeenTurn:
 
 
 class Node:
-    """One node, without sockets and disk."""
+    """One node, without sockets and disk.
 
-    def __init__(self, name: str = "a", **options: Any) -> None:
+    Like a production node that finds no peers, it starts as the only voter. With `is_new`, it has no voter list yet.
+    """
+
+    def __init__(self, name: str = "a", *, is_new: bool = False, **options: Any) -> None:
         self.name = name
         self.now_ns = 1_000 * MS_NS
         self.wall_ms = 1_700_000_000_000
@@ -125,6 +128,8 @@ class Node:
         self.events: list[Event] = []
         self._hosts = 0
         self.calls = 0
+        if not is_new:
+            self.enlist(name)
 
     # --- inputs
 
@@ -415,8 +420,6 @@ def link(a: Node, b: Node) -> None:
 
 def link_voters(a: Node, b: Node) -> None:
     """Links two nodes as the voters of a mesh, and lets time pass until both are current."""
-    for node in (a, b):
-        node.enlist(node.name)
     link(a, b)
     run(500, a, b)
 

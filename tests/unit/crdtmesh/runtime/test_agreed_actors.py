@@ -6,7 +6,6 @@ import pytest
 
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD
 from crdtmesh.runtime.state import opaque_state as opaque
 from tests.unit.crdtmesh.runtime.cluster import DEFINITION, TILL, TILL_KEY, Cluster, answer
 from tests.unit.crdtmesh.runtime.mesh import CALLER, Node
@@ -209,7 +208,7 @@ def test_applied_operation_is_not_applied_again_at_another_node() -> None:
     mesh.add("a", "1", operation="order-7")
     mesh.add("a", "2")
     again = mesh.add("b", "x", operation="order-7")
-    assert NO_PAYLOAD == mesh.nodes["b"].reply(again).type_url
+    assert b"1" == mesh.nodes["b"].reply(again).payload
     assert "12" == mesh.seen("c")
 
 
@@ -247,7 +246,7 @@ def test_retry_at_a_preempted_activation_reports_that_the_operation_was_applied(
     mesh.release("ba")
     mesh.join("bc")
     mesh.advance(1_000)
-    assert NO_PAYLOAD == mesh.nodes["b"].reply(again).type_url
+    assert b"1" == mesh.nodes["b"].reply(again).payload
     assert "12" == mesh.seen("b")
 
 
@@ -294,64 +293,20 @@ def test_handler_failure_does_not_reveal_an_unconfirmed_state() -> None:
     assert mesh.nodes["a"].outcome(call) is None
 
 
-def test_activation_from_before_the_upgrade_continues_under_a_ballot() -> None:
+def test_state_that_was_stored_without_a_ballot_continues_under_one() -> None:
     mesh = Cluster()
-    for node in mesh.nodes.values():
-        node.runtime.use_ballots(has_ballots=False)
-    mesh.add("a", "1")
+    mesh.nodes["a"].update(TILL_KEY, "set", ["t", b"1", {}])
+    mesh.deliver()
     assert opaque.NO_LINEAGE == mesh.nodes["a"].history(TILL_KEY)
-    for node in mesh.nodes.values():
-        node.runtime.use_ballots(has_ballots=True)
     mesh.add("a", "2")
     assert "12" == mesh.seen("c")
     assert mesh.nodes["c"].history(TILL_KEY).stamps
-
-
-def test_node_unaware_of_a_finished_upgrade_gets_no_confirmation_for_a_preempted_write() -> None:
-    mesh = Cluster()
-    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
-    mesh.add("a", "1")
-    mesh.cut("ab")
-    taken_over = mesh.call("b")  # c promises the ballot of b
-    lost = mesh.add("a", "x")
-    answer(mesh.hosts["b"], "2")
-    mesh.deliver()
-    assert b"12" == mesh.nodes["b"].reply(taken_over).payload
-    mesh.join("ab")
-    mesh.advance(1_000)
-    assert (ErrorCode.PEER_LOST, Outcome.UNKNOWN) == mesh.nodes["a"].failure(lost)[1:3]
-    following = mesh.call("a")
-    mesh.advance(1_000)
-    answer(mesh.hosts["a"], "3")
-    mesh.deliver()
-    assert b"123" == mesh.nodes["a"].reply(following).payload
-
-
-def test_activation_without_a_ballot_takes_one_where_a_voter_has_promised_one() -> None:
-    mesh = Cluster()
-    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
-    mesh.call("b")
-    assert b"1" == mesh.nodes["a"].reply(mesh.add("a", "1")).payload
-    assert mesh.nodes["a"].history(TILL_KEY).stamps
-
-
-def test_routed_call_is_not_sent_again_after_its_result_was_refused_because_of_an_older_node() -> None:
-    mesh = Cluster(replace(DEFINITION, history_ms=1_000))
-    mesh.leave_to("a")
-    mesh.nodes["a"].runtime.set_mesh_support(supports_calls=True, supports_work=False)
-    call = mesh.call("b")
-    answer(mesh.hosts["a"], "x")
-    for _ in range(4):
-        mesh.advance(250)
-    assert [] == mesh.hosts["a"].take()
-    assert (ErrorCode.UNDONE, Outcome.NOT_APPLIED) == mesh.nodes["b"].failure(call)[1:3]
 
 
 def test_single_node_stores_no_promises() -> None:
     node = Node()
     host = node.connect(DEFINITION)
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     node.is_disk_held = True
     node.call(TILL, "echo")
     assert 1 == len(host.take())

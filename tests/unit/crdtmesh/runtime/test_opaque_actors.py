@@ -120,7 +120,7 @@ def test_calls_of_all_nodes_run_at_one_of_them() -> None:
         deliver(owner, other)
         assert b"done" == node.reply(call).payload
     assert [] == idle.take()
-    assert owner.value(TILL_KEY) == other.value(TILL_KEY) == ("type.example/shop.Till", b"\x02", {"aisle": "3"})
+    assert owner.value(TILL_KEY) == other.value(TILL_KEY) == ["type.example/shop.Till", b"\x02", {"aisle": "3"}]
 
 
 def test_actors_are_spread_over_the_nodes_that_offer_them() -> None:

@@ -8,7 +8,7 @@ from crdtmesh.replication.levels import LOCAL
 from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, OPERATION_ID_MS
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, STATE_REPEATED, CallExtra, TurnEffects
+from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.workflow import RouteKind
 from tests.unit.crdtmesh.runtime.mesh import (
@@ -46,7 +46,7 @@ def test_operation_with_a_known_id_is_not_applied_again() -> None:
     again = once(node)
     assert [] == host.take()
     assert b"0" == node.reply(first).payload
-    assert (NO_PAYLOAD, b"") == (node.reply(again).type_url, node.reply(again).payload)
+    assert node.reply(first) == node.reply(again)
     assert 1 == node.value(STOCK_KEY)
 
 
@@ -57,7 +57,7 @@ def test_concurrent_calls_with_the_same_id_are_applied_once() -> None:
     calls = [once(node), once(node)]
     behind = node.call(STOCK, "increment")
     host.run_all()
-    assert [b"1", b""] == [node.reply(call).payload for call in calls]
+    assert [b"1", b"1"] == [node.reply(call).payload for call in calls]
     assert b"2" == node.reply(behind).payload
 
 
@@ -68,7 +68,7 @@ def test_calls_under_several_ids_are_in_flight_together() -> None:
     calls = [once(node, name=name) for name in names]
     assert 2 == len(host.take()), "the third call waits, because the first call has the same id"
     host.run_all()
-    assert [b"0", b"1", b"", b"2", b""] == [node.reply(call).payload for call in calls]
+    assert [b"0", b"1", b"0", b"2", b"1"] == [node.reply(call).payload for call in calls]
     assert 3 == node.value(STOCK_KEY)
 
 
@@ -129,10 +129,8 @@ def test_call_to_an_opaque_state_is_applied_once() -> None:
 @pytest.mark.parametrize("is_opaque", [False, True])
 def test_retry_gets_the_reply_of_the_first_attempt(*, is_opaque: bool) -> None:
     node = Node()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     host = node.connect(definition(TILL, None if is_opaque else "PNCounter", is_stateful=True))
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     for name, payload in (("short", b"95"), ("long", b"x" * ANSWER_BYTES_MAX)):
         once(node, TILL, "echo", name=name)
         answer(host, one(host), payload)
@@ -158,7 +156,6 @@ def test_id_is_remembered_if_the_clock_was_behind_when_it_arrived(*, is_opaque: 
     node = Node()
     host = node.connect(definition(TILL, None if is_opaque else "PNCounter", is_stateful=True))
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     node.wall_ms -= 3 * OPERATION_ID_MS
     once(node, TILL, "echo")
     host.answer([(one(host).number, TYPE_URL, b"", TurnEffects())], [])
@@ -177,7 +174,7 @@ def test_a_node_that_has_the_update_knows_its_id() -> None:
     a.exchange(b)
     again = once(b)
     assert [] == second.take()
-    assert NO_PAYLOAD == b.reply(again).type_url
+    assert b"0" == b.reply(again).payload
 
 
 def test_an_id_is_not_passed_on_to_effects_messages_and_routes() -> None:

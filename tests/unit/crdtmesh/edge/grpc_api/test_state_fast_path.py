@@ -161,7 +161,6 @@ async def test_reads_updates_and_removals_match_the_general_path() -> None:
     quick, other = Node(), Node()
     for node in (quick, other):  # swaps need a majority, here of one voter
         node.engine.create_mesh()
-        node.engine.runtime.use_ballots(has_ballots=True)
     one, two = values.data_from_plain(1), values.data_from_plain("two")
     for request in (
         named(state_pb2.GetStateRequest),

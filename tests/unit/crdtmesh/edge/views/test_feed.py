@@ -16,7 +16,6 @@ class Copy:
     """The rows that a node's query process holds."""
 
     def __init__(self, node, actor, table=TABLE):
-        node.runtime.record_owners(is_enabled=True)
         node.runtime.views.declare({actor: table})
         self.feed = TableFeed(node.replica, actor)
         node.runtime.views.on_change = self.feed.changed

@@ -191,3 +191,14 @@ async def test_gate_closes_when_a_single_node_meets_an_older_mesh(bench: Bench) 
 
     announcer.members_changed({"a": "00", "b": "01"}, {"b": ABILITIES - {Ability.RELEASE_0_3}})
     assert not bench.engine.runtime.gate.is_open
+
+
+async def test_running_node_writes_its_cleared_announcement_again(bench: Bench) -> None:
+    announcer = _announcer(bench)
+    announcer.announce()
+    bench.engine.replica.update(entry_key("a"), [Operation("clear")], ticket=None, wall_ms=9_000)
+
+    announcer.entry_changed(entry_key("a"))
+
+    view: Any = bench.engine.replica.read(entry_key("a"))
+    assert "00" * 16 == view.value()["start"]

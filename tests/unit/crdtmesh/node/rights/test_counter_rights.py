@@ -60,7 +60,6 @@ def engines(*names: str, deliver: Deliver = at_once) -> dict[str, Engine]:
             deliver((name, peer), lambda: made[peer].peer_message(name, channel, payload))
             return True
 
-        runtime.use_ballots(has_ballots=True)
         made[name] = Engine(replica, runtime, write=write, send=send)
     for name, engine in made.items():
         for peer in made:

@@ -24,9 +24,9 @@ TILL = EntryKey("shops", "till", "LWWRegister")
 SECOND_NS = 1_000_000_000
 
 
-def removals_at(name: str, engine: Engine, *, older: str = "") -> Removals:
+def removals_at(name: str, engine: Engine) -> Removals:
     voters = Voters(name, engine.replica, wall_ms=lambda: 1_000)
-    return Removals(engine, voters, older=lambda: older, wall_ms=lambda: 1_000)
+    return Removals(engine, voters, wall_ms=lambda: 1_000)
 
 
 async def mesh(*names: str) -> dict[str, Engine]:
@@ -88,21 +88,6 @@ async def test_last_voter_stays_on_the_list() -> None:
     assert ("a",) == nodes["a"].replica.voter_list().voters
 
 
-async def test_removal_is_refused_until_all_other_voters_are_upgraded() -> None:
-    nodes = await mesh(*"abc")
-    with pytest.raises(LevelUnreached):
-        await removals_at("a", nodes["a"], older="c").remove("b")
-    assert ("a", "b", "c") == nodes["a"].replica.voter_list().voters
-    assert ["_mesh"] == await removals_at("a", nodes["a"], older="c").remove("c")
-    await agree(nodes, *"ab")
-
-
-async def test_one_of_two_voters_leaves_without_confirmation_if_the_other_is_older() -> None:
-    nodes = await mesh(*"ab")
-    assert ["_mesh"] == await removals_at("a", nodes["a"], older="b").remove("a")
-    await agree(nodes, "b")
-
-
 async def test_non_voter_withdraws_once_a_majority_is_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(removals, "REQUEST_TIMEOUT_NS", SECOND_NS // 5)
     monkeypatch.setattr(removals, "_WITHDRAWAL_PAUSE_S", 0.05)
@@ -152,18 +137,17 @@ async def test_voter_that_confirms_a_removal_has_all_earlier_writes_and_promises
 
 
 async def test_withdrawal_pauses_if_the_disk_refuses_the_removal(monkeypatch: pytest.MonkeyPatch) -> None:
-    # With an older peer, this removal awaits nothing, so retrying without a pause would block the event loop.
     nodes = await mesh(*"ab")
     nodes["a"].persisted(1, "disk full")
-    own, attempts = removals_at("a", nodes["a"], older="b"), []
-    remove = own.voters.remove
+    own, attempts = removals_at("a", nodes["a"]), []
+    remove = own.remove
 
-    def counted(node: str) -> list[str]:
+    async def counted(node: str) -> list[str]:
         attempts.append(node)
         assert len(attempts) < 10
-        return remove(node)
+        return await remove(node)
 
-    monkeypatch.setattr(own.voters, "remove", counted)
+    monkeypatch.setattr(own, "remove", counted)
     own.withdraw()
     await asyncio.sleep(0.01)
     own.close()

@@ -145,13 +145,10 @@ def test_declared_schedule_cannot_be_dropped() -> None:
     assert 1 == ticks(host)
 
 
-def test_schedules_are_refused_for_unknown_actors_and_while_an_older_node_is_present() -> None:
+def test_schedules_are_refused_for_unknown_actors() -> None:
     node = agreeing()
     cron = CronSchedule(REPORT, "echo", parse_cron("* * * * *"), by="local")
     assert ErrorCode.UNKNOWN_ACTOR == node.failure(asked(node, "schedule", cron)).code
-    node.connect(reporting(""))
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
-    assert "crdtmesh status" in node.failure(asked(node, "schedule", cron)).message
 
 
 def test_dead_letter_that_lost_its_argument_is_not_retried():

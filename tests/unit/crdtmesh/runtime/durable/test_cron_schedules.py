@@ -44,8 +44,6 @@ def agreeing(name: str = "a") -> Node:
     """A node that is the only voter, at the beginning of a minute."""
     node = Node(name)
     node.enlist(name)
-    node.runtime.use_ballots(has_ballots=True)
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.advance(MINUTE_MS - node.wall_ms % MINUTE_MS)
     return node
 
@@ -209,17 +207,6 @@ def test_instances_have_schedules_once_they_were_called() -> None:
     assert 1 == ticks(host)
 
 
-def test_schedules_wait_for_nodes_that_would_misread_them() -> None:
-    node = agreeing()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
-    node.connect(reporting())
-    after(node, MINUTE_MS)
-    assert [] == list(node.runtime.crons)
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
-    after(node, 1)
-    assert 1 == len(list(node.runtime.crons))
-
-
 @pytest.mark.parametrize("is_declared_meanwhile", [False, True])
 def test_schedule_goes_on_after_a_clock_that_was_a_day_ahead_is_corrected(is_declared_meanwhile):
     node = agreeing()
@@ -272,12 +259,9 @@ def test_next_occurrence_stays_scheduled_if_another_node_claims_one_just_before_
     assert [[key], [key], []] == [list(schedules.due(now_ns=0, now_ms=now_ms)) for now_ms in (1_000, 2_000, 3_000)]
 
 
-def test_interval_schedule_waits_for_older_nodes_and_raises_the_store_format():
+def test_interval_schedule_raises_the_store_format():
     node = agreeing()
     host = node.connect(reporting("@every 90s"))
-    after(node, 1)
-    assert [] == list(node.runtime.crons)
-    node.runtime.record_owners(is_enabled=True)
     after(node, 1)
     after(node, 90_000)
     assert (1, 6) == (ticks(host), node.format)
@@ -327,8 +311,6 @@ def test_occurrence_that_was_claimed_just_before_a_crash_runs_when_a_host_return
         patch.setattr(OutboxRelay, "_move", lambda *_: False)  # the node stops before it relays the call
         after(node, 60 * MINUTE_MS - node.wall_ms % (60 * MINUTE_MS))
     restart(node)
-    node.runtime.use_ballots(has_ballots=True)
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     after(node, MINUTE_MS)
     host = node.connect(reporting("0 * * * *"))
     after(node, MINUTE_MS)
@@ -405,8 +387,6 @@ def test_schedule_ends_if_its_instance_is_deleted_while_the_schedule_is_being_cr
 
 def test_failed_claim_is_retried_soon_on_an_idle_node(monkeypatch) -> None:
     a, b = two_voters()
-    for node in (a, b):
-        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     run(MINUTE_MS - a.wall_ms % MINUTE_MS, a, b)
     host = a.connect(reporting())
     run(MINUTE_MS - 1_000, a, b)

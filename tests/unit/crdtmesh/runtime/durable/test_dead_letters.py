@@ -19,7 +19,6 @@ from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, e
 
 def failing(node: Node, host: Host, payload: bytes = b"asked") -> None:
     """A turn stores an outbox call with its state, and the handler of that call raises."""
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.call(STOCK, "increment")
     asked = effect(ECHO, payload, action="fail", scheduled_ms=node.wall_ms)
     answer(host, one(host), after=workflow(effects=(asked,), route=None))
@@ -53,7 +52,7 @@ def test_failed_call_of_a_client_becomes_a_dead_letter_too() -> None:
 def test_failed_call_whose_metadata_fills_a_value_becomes_a_dead_letter_under_its_id() -> None:
     node = Node()
     host = node.connect()
-    metadata = {"document": "x" * (VALUE_SIZE_BYTES_MAX - 130), CALL_ID_METADATA: "c1"}
+    metadata = {"document": "x" * (VALUE_SIZE_BYTES_MAX - 180), CALL_ID_METADATA: "c1"}
     node.reply(node.call(ECHO, "fail", extra=CallExtra(metadata, None, scheduled_ms=node.wall_ms + 100)))
     node.advance(100)
     node.runtime.host_answered(host.id, (), [(one(host).number, "it broke " * 50, ErrorCode.HANDLER_ERROR)])

@@ -1,9 +1,11 @@
 """Delayed calls: when and where they run, what they survive, and when they are retried or time out."""
 
+from unittest.mock import ANY
+
 import pytest
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
-from crdtmesh.common.levels import LOCAL
+from crdtmesh.common.levels import LOCAL, OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.outputs import EntryKey
@@ -45,7 +47,7 @@ def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     assert [] == host.take()
     node.advance(1)
     ((columns,),) = node.turns.values()
-    assert ([b"x"], [CallExtra({"trace": "1"}, STOCK, is_kept=True)]) == (
+    assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY}, STOCK, is_kept=True)]) == (
         columns.payloads,
         [extra for _, extra in columns.extras],
     )
@@ -98,11 +100,14 @@ def test_call_that_is_due_now_runs_at_once_if_clocks_differ_by_minutes(ahead: st
     hosts = [node.connect(definition(ECHO)) for node in nodes.values()]
     link_voters(*nodes.values())
     nodes[ahead].wall_ms += 300_000
-    nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 0))
-    nodes[ahead].call(ECHO, "echo", extra=later(nodes[ahead], 120_000))
+    sender = nodes[ahead]
+    now_ms = sender.replica.lease.clock.median_ms(sender.now_ns, sender.wall_ms)  # as the edge reads it
+    for delay_ms in (0, 120_000):
+        sender.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=now_ms + delay_ms))
     deliver(*nodes.values())
     for node in nodes.values():
         node.advance(1)
+    deliver(*nodes.values())
     assert 1 == sum(len(answer_all(host)) for host in hosts)
 
 
@@ -258,9 +263,6 @@ def test_node_that_restarted_without_a_host_hands_over_the_calls_of_a_locally_wr
     actor = definition(ECHO, is_stateful=True, write_level=LOCAL)
     host = old.connect(actor)
     link_voters(old, new)
-    for node in (old, new):
-        node.runtime.use_ballots(has_ballots=True)
-        node.runtime.record_owners(is_enabled=True)
     old.call(ECHO, "echo", extra=later(old, 1))
     old.call(ECHO, "echo", extra=later(old, 10_000))
     run(2_000, old, new)
@@ -268,8 +270,6 @@ def test_node_that_restarted_without_a_host_hands_over_the_calls_of_a_locally_wr
     run(500, old, new)
     unlink(old, new)
     restart(old)
-    old.runtime.use_ballots(has_ballots=True)
-    old.runtime.record_owners(is_enabled=True)
     host = new.connect(actor)
     link(old, new)
     run(15_000, old, new)

@@ -48,8 +48,6 @@ def keeping(name: str = "a") -> Node:
     """Returns a node for which all peers support durable messages."""
     node = Node(name)
     node.enlist(name)
-    node.runtime.use_ballots(has_ballots=True)
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node
 
 
@@ -240,15 +238,6 @@ def test_unsubscribed_actor_gets_no_messages() -> None:
     publish(node, shop, b"one")
     node.advance(1)
     assert [] == bills.take()
-
-
-def test_while_an_older_node_is_there_a_turn_that_publishes_is_refused() -> None:
-    node = Node()
-    node.enlist(node.name)
-    shop = node.connect(*SHOP)
-    failure = node.failure(publish(node, shop, b"one"))
-    assert "crdtmesh status" in failure.message
-    assert 0 == (node.value(STOCK_KEY) or 0)
 
 
 def test_reply_action_gets_the_result_or_final_failure_of_each_subscriber() -> None:

@@ -13,8 +13,6 @@ def uninformed():
     hosts = a.connect(LEDGER), b.connect(LEDGER)
     link_voters(a, b)
     for node in (a, b):
-        node.runtime.use_ballots(has_ballots=True)
-        node.runtime.record_owners(is_enabled=True)
         node.runtime.remote_offers_changed({})
     a.call(STOCK, "echo", extra=later(a, 1))
     return a, b, hosts

@@ -11,7 +11,7 @@ def submit(node, payload=b""):
     node.call(ECHO, "echo", payload, extra=CallExtra({}, None, scheduled_ms=node.wall_ms + 1))
 
 
-def without_majority(*, records_owners=True, former=None):
+def without_majority(*, former=None):
     """Returns two of five voters, and b's host. Node a dispatches the calls that are submitted at it, and b runs them.
 
     Args:
@@ -23,7 +23,6 @@ def without_majority(*, records_owners=True, former=None):
     host = b.connect(definition(ECHO))
     for node in (a, b):
         node.enlist(*"abcde")
-        node.runtime.record_owners(is_enabled=records_owners)
     link(a, b)
     run(30_000, a, b)
     return a, b, host
@@ -73,14 +72,6 @@ def test_forwarded_call_whose_reply_is_lost_is_retried():
     skip(TIMEOUT_MS + RuntimeOptions().timeout_max_ms, a, b)
     run(10_000, a, b)
     assert 1 == len(host.take())
-
-
-def test_call_is_forwarded_with_an_ordinary_timeout_while_an_older_node_is_present():
-    a, b, host = without_majority(records_owners=False)
-    submit(a)
-    submit(a)
-    run(1_000, a, b)
-    assert [TIMEOUT_MS] * 2 == [turn.timeout_ms for turn in host.take()]
 
 
 def test_call_needs_no_majority_after_its_actor_was_redeployed_elsewhere_without_a_state():

@@ -2,8 +2,6 @@
 
 from typing import Any
 
-import pytest
-
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
@@ -25,7 +23,6 @@ TILL_KEY = EntryKey(SYSTEM, "till", "LWWRegister")
 def keeping(*definitions: Any) -> tuple[Node, Host]:
     """Returns a node for which all peers support outbox calls, and its host."""
     node = Node()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node, node.connect(*definitions)
 
 
@@ -56,7 +53,6 @@ def test_refused_turn_stores_no_outbox_call() -> None:
 def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> None:
     node, host = keeping(definition(TILL, is_stateful=True), definition(ECHO))
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     call = node.call(TILL, "echo")
     turn = one(host)
     node.is_disk_held = True
@@ -72,7 +68,6 @@ def test_outbox_calls_stay_embedded_until_a_majority_confirms_the_state() -> Non
 def test_turn_may_request_more_calls_than_fit_into_one_event() -> None:
     node, host = keeping(definition(TILL, is_stateful=True), definition(STOCK, "PNCounter"), definition(ECHO))
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     asked = workflow(effects=tuple(effect(ECHO, b"asked", scheduled_ms=node.wall_ms) for _ in range(200)), route=None)
     did = {
         STOCK: TurnEffects((Operation("increment", (1,)),), None, asked),
@@ -131,18 +126,6 @@ def test_call_to_a_missing_action_becomes_a_dead_letter_after_a_day() -> None:
     node.advance(UPGRADE_MS_MAX)
     (failure,) = [event for event in node.events if isinstance(event, OneWayCallFailed)]
     assert ErrorCode.UNKNOWN_ACTION == failure.failure.code
-
-
-@pytest.mark.parametrize("type_name", ["PNCounter", None])
-def test_calls_are_stored_separately_while_an_older_node_is_present(type_name: str | None) -> None:
-    node = Node()
-    host = node.connect(definition(TILL, type_name, is_stateful=True), definition(ECHO))
-    node.enlist("a")
-    node.call(TILL, "echo")
-    answer(host, one(host), after=asks(node, ECHO))
-    assert [] == list(node.replica.kept_calls())
-    node.advance(1)
-    assert b"asked" == one(host).payload
 
 
 def test_calls_that_end_close_together_are_removed_by_one_event() -> None:

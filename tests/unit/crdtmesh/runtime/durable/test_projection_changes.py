@@ -11,7 +11,7 @@ from crdtmesh.runtime.definition import Follow, Handler, Kind
 from crdtmesh.runtime.durable.projection_gaps import GAPS_MAX
 from crdtmesh.runtime.durable.projection_tracks import Track, match_tracks, tracks_key
 from crdtmesh.runtime.durable.projections import about
-from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, ActorOffer, CallExtra, TurnEffects
+from crdtmesh.runtime.messages import STATE_CHANGED, STATE_UNCHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.state.history import recording
 from crdtmesh.runtime.state.history.offsets import INSIDE_MAX
 from crdtmesh.runtime.state.history.reading import events_after
@@ -34,7 +34,6 @@ def projection(*handlers, from_start=True):
 
 def shop_with(*handlers, source=None, from_start=True):
     node = agreeing()
-    node.runtime.record_owners(is_enabled=True)
     shop = Shop(node, source or carts())
     shop.hosts.append(node.connect(projection(*handlers, from_start=from_start)))
     shop.run()
@@ -152,23 +151,6 @@ def test_offsets_of_sources_with_one_generation_are_adopted_or_reported(is_caugh
     deploy(shop, Handler("on_put", ("Put",), ("count",)))
     assert (["1", "2", "3"], ["1"] if is_caught_up else ["1", "2"]) == (shop.of("ann"), shop.of("bob"))
     assert [] == reasons(shop)
-
-
-def test_offsets_stay_under_the_name_that_a_host_on_an_older_node_uses(monkeypatch):
-    shop = shop_with("count")
-    shop.put("ann1")
-    as_previous_release(shop)
-    shop.node.runtime.remote_offers_changed(
-        {"b": [ActorOffer(address=SALES, state_type="", actions=("count",), state=projection().state)]}
-    )
-    monkeypatch.setattr(shop.node.runtime.projections.sources, "_owns", lambda _: is_owner)
-    is_owner = False
-    deploy(shop, "on_put")
-    is_owner = True
-    shop.node.runtime.remote_offers_changed({})  # that host restarts
-    shop.run()
-    (following,) = shop.node.runtime.projections.sources.tracks.active(SALES)
-    assert ("on_put", "count") == (following.follow.action, following.follow.track)
 
 
 def test_deleted_projection_gets_the_events_of_idle_sources_again():

@@ -37,8 +37,6 @@ def agreeing() -> Node:
     """A node that is the only voter."""
     node = Node()
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     return node
 
 

@@ -13,9 +13,6 @@ STAND_INS_OF_B = EntryKey(MESH_SYSTEM, "stand-in\x1fb", "ORSet")
 def two_voters():
     a, b = Node("a"), Node("b")
     link_voters(a, b)
-    for node in (a, b):
-        node.runtime.use_ballots(has_ballots=True)
-        node.runtime.record_owners(is_enabled=True)
     return a, b
 
 

@@ -6,11 +6,10 @@ from crdtmesh.common.cron_times import parse_cron
 from crdtmesh.runtime.durable.cron_schedule import CronSchedule
 from crdtmesh.runtime.durable.retry import TRANSIENT_DELAY_MS
 from crdtmesh.runtime.messages import CallExtra
-from crdtmesh.runtime.state.durable_calls import stored_call
 from tests.unit.crdtmesh.runtime.durable.helpers import answer_all, later, restart
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked
 from tests.unit.crdtmesh.runtime.durable.test_kept_calls import asks, keeping
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link_voters, run
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, Node, definition, link, link_voters, run
 from tests.unit.crdtmesh.runtime.messaging.test_workflow_runner import answer, effect, one, workflow
 
 HOUR_MS = 3_600_000
@@ -52,13 +51,13 @@ def test_call_that_is_due_in_one_millisecond_waits_for_it(sender):
 
 
 def test_delayed_call_runs_soon_after_the_other_voters_clocks_are_set_past_its_time():
-    node, host = keeping(definition(ECHO))
+    node, voter = Node("a", is_new=True), Node("b")
+    host = node.connect(definition(ECHO))
+    link(node, voter)
     node.call(ECHO, "echo", extra=later(node, HOUR_MS))
-    node.advance(2_000)
-    clock = node.replica.lease.clock
-    clock.record("b", node.wall_ms + HOUR_MS, now_ns=node.now_ns)
-    clock.follow({"b"}, is_voter=False, now_ns=node.now_ns)
-    node.advance(5_000)
+    run(2_000, node, voter)
+    voter.wall_ms += HOUR_MS
+    run(5_000, node, voter)
     assert 1 == len(answer_all(host))
 
 
@@ -79,19 +78,8 @@ def test_delayed_call_waits_although_the_clock_of_its_node_is_past_its_due_time(
     assert [[], []] == [host.take() for host in hosts]
 
 
-def test_unmarked_call_of_an_older_node_whose_clock_is_ahead_runs_at_once():
-    a, b, hosts = two_voters()
-    a.wall_ms += HOUR_MS
-    call = stored_call(ECHO, "echo", "", b"", {}, None)
-    a.runtime._scheduler.schedules.add(a.wall_ms + 1, call, wall_ms=a.wall_ms, now_ms=0)
-    run(1_000, a, b)
-    assert 1 == sum(len(answer_all(host)) for host in hosts)
-
-
 def test_schedule_that_is_created_under_a_fast_clock_skips_no_occurrence():
     a, b, _ = two_voters()
-    a.runtime.set_mesh_support(supports_calls=True, supports_work=True)
-    a.runtime.use_ballots(has_ballots=True)
     a.wall_ms += HOUR_MS
     asked(a, "schedule", CronSchedule(ECHO, "echo", parse_cron("* * * * *"), by="anna", last_ms=a.wall_ms))
     run(500, a, b)

@@ -247,7 +247,7 @@ def test_failed_effect_emits_an_event_and_failed_route_goes_to_the_caller() -> N
     assert 1 == sum(isinstance(event, OneWayCallFailed) for event in node.events)
 
 
-def test_effects_run_even_if_too_few_voters_answered_in_time() -> None:
+def test_effects_run_once_a_majority_confirms_a_turn_that_timed_out() -> None:
     a, b = Node("a"), Node("b")
     a.enlist("a", "b")
     a.meet(b)
@@ -259,6 +259,8 @@ def test_effects_run_even_if_too_few_voters_answered_in_time() -> None:
     host.answer([(one(host).number, TYPE_URL, b"", TurnEffects((), OpaqueState("u", b"1", {}), after))], [])
     a.advance(1_100)
     assert (ErrorCode.TIMEOUT, Outcome.UNKNOWN) == a.failure(call)[1:3]
+    assert [] == host.take()
+    a.exchange(b)
     assert ECHO == one(host).actor
 
 

@@ -44,7 +44,7 @@ def test_spawned_instance_is_called_by_its_name_alone() -> None:
     for number, address in enumerate((EVE, BARE)):
         node.call(address, "echo")
         assert EVE == answer(host, bytes([number]))
-    assert ("t", b"\x01", {}) == node.value(KEY)
+    assert ["t", b"\x01", {}] == node.value(KEY)
 
 
 def test_instance_that_was_called_with_its_parent_needs_no_spawn() -> None:

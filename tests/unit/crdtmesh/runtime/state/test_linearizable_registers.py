@@ -351,16 +351,8 @@ def test_linearizable_register_is_updated_only_on_its_own() -> None:
     assert ["anna"] * 3 == mesh.values()
 
 
-def test_compare_and_set_is_refused_while_voters_do_not_compare_ballots() -> None:
-    mesh = Seats()
-    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
-    refused = mesh.ask("a", "swap", "anna")
-    assert (ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED) == mesh.nodes["a"].failure(refused)[1:3]
-
-
 def test_first_value_of_a_system_makes_its_node_count_toward_quorum() -> None:
-    node = Node()
-    node.runtime.use_ballots(has_ballots=True)
+    node = Node(is_new=True)
     call = node.update(SEAT, "swap", "anna")
     assert node.outcome(call) is None
     node.enlist("a")  # as the node does when the first entry of a system is there
@@ -370,8 +362,7 @@ def test_first_value_of_a_system_makes_its_node_count_toward_quorum() -> None:
 def test_node_without_a_voter_list_removes_nothing() -> None:
     held = to_plain(state_of("anna", 7), NO_LINEAGE.written(stamp(Ballot(7, b"r" * 16).encode(), 0)))
     for value in (held, "written without a majority"):
-        node = Node()
-        node.runtime.use_ballots(has_ballots=True)
+        node = Node(is_new=True)
         node.replica.update(SEAT, [Operation("set", (value,))], ticket=None, wall_ms=node.wall_ms)
         before = current(node.replica.read(SEAT))
         node.update(SEAT, "compare_and_set", None, "bob")
@@ -379,8 +370,7 @@ def test_node_without_a_voter_list_removes_nothing() -> None:
 
 
 def test_bootstrapping_node_writes_nothing_that_could_hide_unseen_values() -> None:
-    node = Node()
-    node.runtime.use_ballots(has_ballots=True)
+    node = Node(is_new=True)
     node.update(SEAT, "compare_and_set", None, "bob")
     assert node.replica.written(SEAT) is None
     assert SYSTEM in node.replica.systems()
@@ -409,7 +399,6 @@ def test_list_that_resembles_the_state_of_an_actor_is_stored_unchanged(value):
 def test_set_with_the_wrong_arguments_is_refused_after_a_redeploy_has_ended_the_ballots(arguments):
     node = Node()
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     node.reply(node.update(SEAT, "swap", "anna"))
     node.connect(definition(ActorAddress(SYSTEM, SEAT.key), is_stateful=True, is_available=True, is_eager=True))
     assert ErrorCode.INVALID_OPERATION == node.failure(node.update(SEAT, "set", *arguments)).code
@@ -418,7 +407,6 @@ def test_set_with_the_wrong_arguments_is_refused_after_a_redeploy_has_ended_the_
 def test_update_of_two_registers_does_not_evict_the_activation_that_it_needs():
     node = Node(activations_max=2)
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     first, second, other = (SEAT._replace(key=f"{{row}}{name}") for name in ("first", "second", "other"))
     for key in (second, first, other):
         node.reply(node.update(key, "swap", ("url", b"old", {})))
@@ -431,7 +419,6 @@ def test_update_of_two_registers_does_not_evict_the_activation_that_it_needs():
 def test_idle_registers_do_not_make_each_passivation_scan_all_activations(monkeypatch):
     node = Node()
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     scans = []
     monkeypatch.setattr(lifecycle, "heapify", lambda items: scans.append(heapq.heapify(items)))
     for number in range(1_100):

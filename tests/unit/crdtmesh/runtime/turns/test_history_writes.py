@@ -63,16 +63,16 @@ def test_small_events_keep_the_format_of_the_previous_release():
     assert 5 == node.format
 
 
-def test_actor_that_the_previous_layout_blocked_works_once_all_nodes_are_upgraded():
+def test_actor_that_the_previous_layout_blocked_works_after_the_upgrade(monkeypatch):
     node, host = keeping(history_ms=DAY_MS)
-    node.runtime.record_owners(is_enabled=False)
+    monkeypatch.setattr("crdtmesh.runtime.state.history.blocks.SHARED_BYTES_MAX", 1 << 40)  # 0.1.0 split no block
     written, payloads = [], pictures(BLOCK)
     for start in range(0, BLOCK, PART):
         if isinstance(emit(node, host, *payloads[start : start + PART]), CallFailure):
             break
         written = payloads[: start + PART]
     assert isinstance(emit(node, host, b"x"), CallFailure)
-    node.runtime.record_owners(is_enabled=True)
+    monkeypatch.undo()
     for payload in pictures(2 * BLOCK, 10):
         assert not isinstance(emit(node, host, payload), CallFailure)
         written.append(payload)

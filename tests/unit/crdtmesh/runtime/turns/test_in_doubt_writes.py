@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
-from crdtmesh.runtime.errors import ErrorCode, Outcome
+from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messages import TurnEffects
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from tests.unit.crdtmesh.runtime.cluster import DEFINITION, TILL_KEY, Cluster, answer
@@ -34,8 +34,6 @@ def test_write_is_resolved_if_its_successor_was_preempted_by_a_ballot_that_never
 
 def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
     mesh = Cluster(replace(DEFINITION, deactivation_timeout_ms=1_000))
-    for node in mesh.nodes.values():
-        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     writer = mesh.nodes["a"]
     mesh.add("a", "1")
     mesh.cut("ab", "ac")
@@ -52,8 +50,6 @@ def test_outbox_calls_are_relayed_if_the_preempted_activation_has_ended():
 
 def test_confirmed_turn_succeeds_if_only_the_relay_of_its_outbox_calls_is_lost(monkeypatch):
     mesh = Cluster()
-    for node in mesh.nodes.values():
-        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     writer = mesh.nodes["a"]
     mesh.add("a", "1")
     move = OutboxRelay._move
@@ -77,8 +73,6 @@ def test_confirmed_turn_succeeds_if_only_the_relay_of_its_outbox_calls_is_lost(m
 
 def with_outbox():
     mesh = Cluster()
-    for node in mesh.nodes.values():
-        node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     mesh.add("a", "1")
     return mesh, mesh.nodes["a"]
 
@@ -118,13 +112,3 @@ def test_outbox_calls_are_relayed_after_a_partition_that_outlasted_the_caller():
     wait(mesh, 8)
     assert "1x" == mesh.seen("b")
     assert (0, 1) == (len(writer.history(TILL_KEY).calls), len(list(writer.replica.kept_calls())))
-
-
-def test_preempted_write_without_a_ballot_is_reported_at_once():
-    mesh = Cluster()
-    mesh.nodes["a"].runtime.use_ballots(has_ballots=False)
-    mesh.add("a", "1")
-    mesh.call("b")  # takes a ballot, and its host never answers
-    call = mesh.add("a", "x")
-    wait(mesh, 1)
-    assert (ErrorCode.PEER_LOST, Outcome.UNKNOWN) == mesh.nodes["a"].failure(call)[1:3]

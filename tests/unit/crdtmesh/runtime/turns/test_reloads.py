@@ -69,31 +69,6 @@ def test_call_runs_after_an_update_that_used_the_last_write_of_a_ballot():
     assert b"uy" == node.reply(queued).payload
 
 
-def test_preempted_activation_without_a_ballot_continues_if_the_reachable_voters_have_promised_none():
-    mesh = Cluster()
-    node = mesh.nodes["a"]
-    node.runtime.use_ballots(has_ballots=False)
-    mesh.add("a", "1")
-    mesh.cut("ab", "ac", "bc")
-    mesh.call("b")  # only b promises its ballot
-    mesh.advance(6_000)  # b gives up
-    mesh.join("ac")
-    lost = mesh.call("a")
-    mesh.cut("ac")
-    mesh.join("ab")
-    answer(mesh.hosts["a"], "x")
-    mesh.advance(1_500)
-    mesh.advance(1_500)
-    assert ErrorCode.PEER_LOST == node.failure(lost).code
-    mesh.cut("ab")
-    mesh.join("ac")
-    call = mesh.call("a")
-    mesh.advance(1_000)
-    answer(mesh.hosts["a"], "y")
-    mesh.deliver()
-    assert b"1xy" == node.reply(call).payload
-
-
 @pytest.mark.parametrize(("partition_ms", "code"), [(100, ErrorCode.HANDLER_ERROR), (6_000, ErrorCode.UNDONE)])
 def test_handler_error_does_not_reveal_an_earlier_result_that_waits_for_a_reload(partition_ms, code):
     mesh = Cluster()
@@ -113,8 +88,6 @@ def test_handler_error_does_not_reveal_an_earlier_result_that_waits_for_a_reload
 
 def test_retried_update_does_not_confirm_the_history_events_of_its_lost_write():
     mesh = Cluster(replace(DEFINITION, history_ms=3_600_000))
-    for each in mesh.nodes.values():
-        each.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node = mesh.nodes["a"]
     mesh.add("a", "1")
     mesh.cut("ab", "ac")

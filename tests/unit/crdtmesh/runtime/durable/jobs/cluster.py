@@ -3,8 +3,12 @@
 from itertools import combinations
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.durable.jobs.records import call_key_of, key_of
 from crdtmesh.runtime.events import OffersChanged
 from crdtmesh.runtime.messages import CallExtra
+from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind, stored_call
 from tests.unit.crdtmesh.runtime.mesh import ECHO, TYPE_URL, Node, definition
 
 STEP_MS = 250
@@ -13,16 +17,14 @@ STEP_MS = 250
 class Cluster:
     """Nodes `a`, `b`, ... that all vote. `turns` has the numbers of the turns that each node's hosts have received."""
 
-    def __init__(self, names="abc", *, records_owners=True, **changes):
-        self.nodes = {name: Node(name) for name in names}
+    def __init__(self, names="abc", **changes):
+        self.nodes = {name: Node(name, is_new=True) for name in names}
         self.definition = definition(ECHO, **changes)
         self.links = set()
         self.hosts = {name: [] for name in names}
         self.turns = {name: [] for name in names}
         self.nodes[names[0]].enlist(*names)
-        for name, node in self.nodes.items():
-            node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
-            node.runtime.record_owners(is_enabled=records_owners)
+        for name in names:
             self.add_host(name)
         self.heal()
         self.run(1_000)
@@ -146,3 +148,12 @@ class Cluster:
     def is_stopped(self, name, index=-1):
         host, number = self.turns[name][index]
         return number in host.cancelled
+
+
+def store_legacy_job(node, job="j1"):
+    """Stores a job of this node as version 0.1.0 did."""
+    record = [Operation("put", ("job", [*ECHO, "echo", 0])), Operation("put", ("keeper", node.name))]
+    call = stored_call(ECHO, "echo", TYPE_URL, b"", {JOB_METADATA: job}, None, CallDetails(CallKind.JOB))
+    companions = [(call_key_of(job, 0), [Operation("set", (call,))])]
+    node.replica.apply(Update(key_of(job), record, companions=companions), wall_ms=node.wall_ms)
+    node.flush()

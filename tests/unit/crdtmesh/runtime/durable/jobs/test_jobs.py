@@ -18,6 +18,7 @@ from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import ONE_WAY_TIMEOUT_MS, STATE_CHANGED, CallExtra, TurnEffects
 from crdtmesh.runtime.workflow import Invocation, Workflow
 from tests.unit.crdtmesh.runtime import mesh
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import store_legacy_job
 from tests.unit.crdtmesh.runtime.durable.test_call_commands import asked, listed
 from tests.unit.crdtmesh.runtime.mesh import (
     CALLER,
@@ -36,9 +37,6 @@ AGAIN_MS = JOB_DEFAULTS.policy.backoff_ms
 def node_with_host(**changes: Any) -> tuple[Node, Host]:
     """Returns a node with jobs enabled, and one host."""
     node = Node()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
-    node.runtime.record_owners(is_enabled=True)
-    node.runtime.use_ballots(has_ballots=True)
     node.enlist("a")
     return node, node.connect(definition(ECHO, **changes), definition(STOCK, "PNCounter"))
 
@@ -83,20 +81,14 @@ def test_job_stores_its_result() -> None:
     assert (JobPhase.DONE, (TYPE_URL, b"done")) == (job(node).phase, job(node).answer)
 
 
-def test_turn_can_submit_a_job_once_all_nodes_support_jobs() -> None:
+def test_turn_can_submit_a_job() -> None:
     node, host = node_with_host()
     effect = Invocation(ECHO, "echo", TYPE_URL, b"film", True, None, {JOB_METADATA: "j1"}, node.wall_ms, ())
-    for supports_work in (False, True):
-        node.runtime.set_mesh_support(supports_calls=True, supports_work=supports_work)
-        call = node.call(STOCK, "increment")
-        (asking,) = host.take()
-        host.queue.clear()
-        did = TurnEffects((Operation("increment", (1,)),), workflow=Workflow((effect,), None, None))
-        host.answer([(asking.number, TYPE_URL, b"", did)], [])
-        node.advance(1)
-        if not supports_work:
-            assert "not all nodes" in node.failure(call).message
-            assert [] == host.take()
+    node.call(STOCK, "increment")
+    (asking,) = host.take()
+    did = TurnEffects((Operation("increment", (1,)),), workflow=Workflow((effect,), None, None))
+    host.answer([(asking.number, TYPE_URL, b"", did)], [])
+    node.advance(1)
     node.advance(1)  # the call that submits it comes first
     (turn,) = host.take()
     finish(host, turn.number)
@@ -160,12 +152,6 @@ def test_invalid_id_or_time_is_refused() -> None:
     for call in (submit(node, ""), submit(node, "a\x1fb"), submit(node, ttl="soon"), submit(node, timeout="0")):
         assert ErrorCode.INVALID_REQUEST == node.failure(call).code
     assert node.runtime.jobs.find("j1") is None
-
-
-def test_a_mesh_with_an_older_node_takes_no_jobs() -> None:
-    node = Node()
-    node.connect(definition(ECHO))
-    assert "older version" in node.failure(submit(node)).message
 
 
 def test_failed_job_is_reported_and_can_be_retried_under_its_id() -> None:
@@ -380,16 +366,12 @@ def test_one_way_call_of_a_task_actor_has_no_deadline() -> None:
     assert (0, []) == (turn.timeout_ms, host.cancelled)
 
 
-def test_legacy_job_that_an_older_node_drops_ends() -> None:
-    node, host = node_with_host()
-    node.runtime.record_owners(is_enabled=False)
-    submit(node)
-    (turn,) = host.take()
+def test_legacy_job_without_its_call_counts_as_dropped() -> None:
+    node = Node()
+    store_legacy_job(node)
     node.replica.update(job(node).call_key, [Operation("clear")], ticket=None, wall_ms=node.wall_ms)
     node.flush()
-    host.take()
-    assert [turn.number] == host.cancelled
-    assert "an operator has dropped the job" in node.value(key_of("j1"))["end"][2]
+    assert "an operator has dropped the job" == job(node).failure.message
 
 
 def test_submissions_are_refused_when_stored_results_reach_their_limit(monkeypatch: pytest.MonkeyPatch) -> None:

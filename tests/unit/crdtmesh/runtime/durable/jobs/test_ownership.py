@@ -9,7 +9,7 @@ from crdtmesh.runtime.durable.jobs.cache import JobCache
 from crdtmesh.runtime.durable.jobs.failover import Failover
 from crdtmesh.runtime.durable.jobs.records import JobPhase
 from crdtmesh.runtime.errors import ErrorCode
-from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster
+from tests.unit.crdtmesh.runtime.durable.jobs.cluster import Cluster, store_legacy_job
 
 GRACE_MS = 13_000
 """Until a lease has expired and the grace period is over."""
@@ -249,21 +249,10 @@ def test_job_continues_elsewhere_when_the_disk_of_its_owner_has_failed():
 # --- meshes with older nodes
 
 
-def test_jobs_keep_the_legacy_format_until_all_nodes_record_owners():
-    cluster = running_at_a(records_owners=False)
-    cluster.isolate("a")
-    cluster.run(GRACE_MS)
-    name = successor(cluster)
-    cluster.finish(name)
-    record = cluster[name].value(records.key_of("j1"))
-    assert (name, b"done") == (record["keeper"], record["end"][1])
-    assert cluster[name].format < 6
-
-
 def test_legacy_job_completes_under_ballot_zero_after_the_upgrade():
-    cluster = running_at_a(records_owners=False)
-    for name in "abc":
-        cluster.runtime(name).record_owners(is_enabled=True)
+    cluster = Cluster()
+    store_legacy_job(cluster["a"])
+    cluster.deliver()
     cluster.finish("a")
     assert None is cluster.outcome("a")
     cluster.run(0)

@@ -27,9 +27,8 @@ def pair():
 
 
 def test_new_node_stores_messages_only_after_it_has_learned_the_subscriptions():
-    old, new = keeping("a"), Node("b")
+    old, new = keeping("a"), Node("b", is_new=True)
     subscribe(old)
-    new.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     calls = send(new, 1), publish(new, new.connect(*SHOP), b"2")
     new.advance(1_000)
     assert [None, None] == [new.outcome(call) for call in calls]
@@ -132,7 +131,6 @@ def test_ordered_listener_fetches_the_messages_of_an_earlier_run_first():
 def test_node_waits_longer_for_its_first_links_if_gossip_shows_a_live_majority():
     node = Node("a")
     node.enlist("a", "b", "c")
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
     node.runtime.at(node.now_ns, node.wall_ms).remote_offers_changed({"b": node.runtime.offers()}, {}, [])
     node.advance(6_000)
     call = send(node, 1)

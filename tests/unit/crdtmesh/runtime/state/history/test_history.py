@@ -40,11 +40,8 @@ CART_KEY = EntryKey(SYSTEM, "cart", "LWWRegister")
 def keeping(**changes: Any) -> tuple[Node, Host]:
     """Returns a single node, and its host with an event-sourced cart."""
     node = Node()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=True)
-    node.runtime.record_owners(is_enabled=True)
     host = node.connect(definition(CART, is_stateful=True, **{"history_ms": 1_000, **changes}))
     node.enlist("a")
-    node.runtime.use_ballots(has_ballots=True)
     return node, host
 
 
@@ -124,14 +121,6 @@ def test_a_refused_turn_leaves_no_event() -> None:
     host.run()
     assert ErrorCode.HANDLER_ERROR == node.failure(call).code
     assert [] == names(node)
-
-
-def test_actor_with_a_history_refuses_turns_while_an_older_node_is_present() -> None:
-    node, host = keeping()
-    node.runtime.set_mesh_support(supports_calls=True, supports_work=False)
-    call = put(node, host, 1, "ItemPut")
-    assert ErrorCode.NO_HOST == node.failure(call).code
-    assert node.replica.read(CART_KEY) is None
 
 
 def test_expired_events_are_truncated() -> None:
