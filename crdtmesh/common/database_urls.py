@@ -1,5 +1,7 @@
 """URLs of database servers: `postgresql://USER@HOST:PORT/DATABASE?OPTION=VALUE`, or the same with `mariadb`.
 
+Several hosts are separated by commas, as in libpq.
+
 No message of this module quotes the URL, because it may contain a password.
 """
 
@@ -8,8 +10,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 from urllib.parse import quote, unquote
+
+from crdtmesh.common.database_options import SECRET_OPTIONS, mariadb_options, postgresql_options
 
 DatabaseKind = Literal["postgresql", "mariadb"]
 
@@ -21,22 +25,6 @@ SCHEMES: Final[Mapping[str, DatabaseKind]] = {
 }
 DEFAULT_PORTS: Final[Mapping[DatabaseKind, int]] = {"postgresql": 5432, "mariadb": 3306}
 
-SSL_MODES: Final = ("disable", "prefer", "require", "verify-ca", "verify-full")
-
-_TLS_OPTIONS: Final = ("sslmode", "sslrootcert", "sslcert", "sslkey")
-_OPTIONS: Final[Mapping[DatabaseKind, tuple[str, ...]]] = {
-    "postgresql": (
-        *_TLS_OPTIONS,
-        "sslcrl",
-        "host",
-        "options",
-        "connect_timeout",
-        "channel_binding",
-        "application_name",
-    ),
-    "mariadb": (*_TLS_OPTIONS, "unix_socket", "connect_timeout"),
-}
-
 # The credentials reach to the last `@`, because people paste passwords without percent-encoding them. JDBC's prefix and
 # SQLAlchemy's driver name are accepted for the same reason.
 _URL: Final = re.compile(
@@ -44,13 +32,33 @@ _URL: Final = re.compile(
     r"(?:/(?P<database>[^/?@]*))?(?:\?(?P<query>[^@]*))?",
     re.IGNORECASE,
 )
-_ADDRESS: Final = re.compile(r"(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<host>[\w.-]*))(?::(?P<port>[0-9]{1,5}))?")
+# A host that begins with %2F is the folder of PostgreSQL's Unix socket.
+_ADDRESS: Final = re.compile(
+    r"(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<host>%2[Ff][\w.%~-]*|[\w.-]*))(?::(?P<port>[0-9]{1,5}))?"
+)
 _EXAMPLE: Final = "for example postgresql://USER@HOST:5432/DATABASE or mariadb://USER@HOST:3306/DATABASE"
+
+
+class ServerAddress(NamedTuple):
+    """One of the hosts of a URL."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        """The address as it is written in a URL."""
+        if self.host.startswith("/"):
+            return f"{quote(self.host, safe='')}:{self.port}"
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseUrl:
-    """A database and how to connect to it. Neither `str` nor `repr` shows the password."""
+    """A database and how to connect to it. Neither `str` nor `repr` shows the password.
+
+    Attributes:
+        fallbacks: the hosts after the first.
+    """
 
     kind: DatabaseKind
     host: str
@@ -58,7 +66,13 @@ class DatabaseUrl:
     database: str
     user: str = ""
     password: str = field(default="", repr=False)
-    options: Mapping[str, str] = field(default_factory=dict)
+    options: Mapping[str, str] = field(default_factory=dict, repr=False)
+    fallbacks: tuple[ServerAddress, ...] = ()
+
+    @property
+    def addresses(self) -> tuple[ServerAddress, ...]:
+        """All hosts, in the order in which they are tried."""
+        return ServerAddress(self.host, self.port), *self.fallbacks
 
     @classmethod
     def parse(cls, text: str) -> DatabaseUrl:
@@ -74,42 +88,45 @@ class DatabaseUrl:
         user, _, password = (url["credentials"] or "").partition(":")
         if re.search(r"/[^?]*\?\w+=", url["credentials"] or "") and not url["database"]:
             raise ValueError("an option of the URL contains @; write it as %40")
-        address = _ADDRESS.fullmatch(url["address"])
-        if address is None or not 0 < int(address["port"] or 1) <= 65_535:
-            raise ValueError(f"expected one HOST or HOST:PORT in the URL; {_EXAMPLE}")
-        if not url["database"]:
-            raise ValueError(f"the URL names no database; {_EXAMPLE}")
+        first, *fallbacks = _addresses(url["address"], kind)
         pairs = (option.partition("=") for option in (url["query"] or "").split("&") if option)
         options = {name: unquote(value) for name, _, value in pairs}
         user, password = options.pop("user", unquote(user)), options.pop("password", unquote(password))
-        _check_options(kind, options)
+        database = options.pop("dbname", unquote(url["database"] or ""))
+        if not database and "service" not in options:
+            raise ValueError(f"the URL names no database; {_EXAMPLE}")
         return cls(
             kind=kind,
-            host=address["v6"] or address["host"],
-            port=int(address["port"] or DEFAULT_PORTS[kind]),
-            database=unquote(url["database"]),
+            host=first.host,
+            port=first.port,
+            database=database,
             user=user,
             password=password,
-            options=options,
+            options=postgresql_options(options) if kind == "postgresql" else mariadb_options(options),
+            fallbacks=tuple(fallbacks),
         )
 
     def text(self, *, with_password: bool = False) -> str:
         """Returns the URL in its canonical form."""
         password = f":{quote(self.password, safe='')}" if with_password and self.password else ""
         credentials = f"{quote(self.user, safe='')}{password}@" if self.user or password else ""
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        query = "&".join(f"{name}={quote(value)}" for name, value in self.options.items())
-        return f"{self.kind}://{credentials}{host}:{self.port}/{quote(self.database, safe='')}{query and '?'}{query}"
+        hosts = ",".join(map(str, self.addresses))
+        shown = [name for name in self.options if with_password or name not in SECRET_OPTIONS]
+        query = "&".join(f"{name}={quote(self.options[name])}" for name in shown)
+        return f"{self.kind}://{credentials}{hosts}/{quote(self.database, safe='')}{query and '?'}{query}"
 
     def __str__(self) -> str:
         """The URL without its password and options, for messages."""
         return self.text().partition("?")[0]
 
 
-def _check_options(kind: DatabaseKind, options: Mapping[str, str]) -> None:
-    if not options.keys() <= set(_OPTIONS[kind]):
-        raise ValueError(f"the URL has an unknown option; {kind} takes {', '.join(_OPTIONS[kind])}")
-    if options.get("sslmode", "prefer") not in SSL_MODES:
-        raise ValueError(f"sslmode: expected one of {', '.join(SSL_MODES)}")
-    if not re.fullmatch(r"[1-9][0-9]{0,3}", options.get("connect_timeout", "1")):
-        raise ValueError("connect_timeout: expected 1 to 9999 seconds")
+def _addresses(text: str, kind: DatabaseKind) -> list[ServerAddress]:
+    addresses = []
+    for part in text.split(","):
+        found = _ADDRESS.fullmatch(part.strip())
+        is_stray_comma = "," in text and not part.strip()
+        if found is None or is_stray_comma or not 0 < int(found["port"] or 1) <= 65_535:
+            raise ValueError(f"expected one HOST or HOST:PORT in the URL, or several with commas; {_EXAMPLE}")
+        host = found["v6"] or unquote(found["host"])
+        addresses.append(ServerAddress(host, int(found["port"] or DEFAULT_PORTS[kind])))
+    return addresses

@@ -5,6 +5,7 @@ MeshError
     ├── StoreRefused       this node can't use the store; nothing in it was touched
     │   ├── StoreInUse         another process holds its lock or its lease
     │   ├── StoreForeign       it belongs to another node or another cluster, or is missing
+    │   ├── StoreVanished      the database does not have the store that this node used
     │   ├── StoreTooNew        a newer version wrote it
     │   ├── StoreTooOld        it predates the first release
     │   ├── StoreUnusable      the disk or the database did not let it be opened
@@ -39,6 +40,10 @@ class StoreInUse(StoreRefused):
 
 class StoreForeign(StoreRefused):
     """The store belongs to another node or another cluster, or the store or backup to be read does not exist."""
+
+
+class StoreVanished(StoreRefused):
+    """The database does not have the store that this node used in its last run."""
 
 
 class StoreTooNew(StoreRefused):
@@ -76,7 +81,7 @@ class StoreLost(StoreFailed):
 
 
 class StoreUnreachable(StorageError):
-    """The database does not answer, or reports a transient error. The last commit may have happened."""
+    """The database does not answer, or reports an error. The last commit may have happened."""
 
     outcome: Outcome = "unknown"
 

@@ -199,7 +199,7 @@ def test_start_notices_a_set_back_by_the_position_of_the_last_run(database):
     )
 
 
-def test_full_database_fails_the_store_permanently(database):
+def test_writes_wait_until_a_full_database_has_space(database):
     database.filled(LogRecord(b"1"))
     # A trigger raises the server's own error for a full disk, because a test can't give it a small file system.
     if database.url.kind == "mariadb":
@@ -210,9 +210,13 @@ def test_full_database_fails_the_store_permanently(database):
         full = "EXECUTE FUNCTION refuse()"
     database.sql(f"CREATE TRIGGER is_full BEFORE INSERT ON {{log}} FOR EACH ROW {full}")
     opened = database.open()
-    assert ["The table is full"] * 2 == [opened.write(LogRecord(b"2")), opened.write(StateRecord(b"k", b"3"))]
+    opened.send(LogRecord(b"2"))
+    wait_until(lambda: opened.store.outage == "The table is full")
+    assert opened.completions.empty()
+    database.sql("DROP TRIGGER is_full" if database.url.kind == "mariadb" else "DROP TRIGGER is_full ON {log}")
+    assert None is opened.completions.get(timeout=30)
     opened.store.close()
-    assert [LogRecord(b"1")] == database.open().records
+    assert [LogRecord(b"1"), LogRecord(b"2")] == database.open().records
 
 
 @pytest.mark.parametrize(

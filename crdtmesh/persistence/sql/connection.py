@@ -27,7 +27,8 @@ TCP's own timeouts are not enough, because a proxy, or the kernel of a frozen se
 class Connection(Protocol):
     """A connection in autocommit mode.
 
-    All methods raise `StoreUnreachable` for a transient error and `StoreFailed` for any other error.
+    All methods raise `StoreUnreachable` for every error, because an operator can fix even a full disk or a missing
+    privilege while the node runs. A write that returns normally is confirmed, by a synchronous standby too.
 
     Attributes:
         now_ms: SQL for the server's time in milliseconds since 1970.

@@ -12,8 +12,7 @@ def connect(url: DatabaseUrl, password: str) -> Connection:
 
     Raises:
         StoreUnusable: the driver is not installed.
-        StoreUnreachable: the connection failed.
-        StoreFailed: the server is not supported, such as MySQL.
+        StoreUnreachable: the connection failed, or the server is not supported, such as MySQL.
     """
     try:
         if url.kind == "postgresql":

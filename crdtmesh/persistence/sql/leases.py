@@ -89,7 +89,7 @@ def named(connection: Connection, cluster: str, node: str) -> StoreRow | None:
 
 
 def create(connection: Connection, meta: StoreMeta, *, pool: str, holder: str) -> StoreRow:
-    """Inserts the row of a new store. Raises `StoreFailed` if the node has a store already."""
+    """Inserts the row of a new store. Raises `StoreUnreachable` if the node has a store already."""
     identity = secrets.randbits(62), meta.cluster, meta.node, meta.format_version, new_disk_id(), meta.encryption
     row = StoreRow(*identity, pool, has_left=False, is_set_back=False, holder=holder, commits=0, renewed_ms=0)
     values = f"{'%s, ' * (len(row) - 1)}{connection.now_ms}"

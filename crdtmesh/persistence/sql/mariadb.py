@@ -11,22 +11,20 @@ from typing import Any, Final
 import pymysql
 from pymysql.constants import CLIENT, CR
 
-from crdtmesh.common.database_urls import DatabaseUrl
-from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreUnreachable
+from crdtmesh.common.database_urls import DatabaseUrl, ServerAddress
+from crdtmesh.persistence.errors import StoreUnreachable
 from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, REPLY_TIMEOUT_S, Part, Statement
-
-# Too many connections, Galera node not ready, shutdown, network errors (1158 to 1161), lock wait timeout, deadlock,
-# read-only server (1290, 1792, 1836), interrupted, killed, statement timeout. Errors of the client are 2000 to 2999.
-_TRANSIENT: Final = frozenset(
-    {1040, 1047, 1053, 1158, 1159, 1160, 1161, 1205, 1213, 1290, 1792, 1836, 1317, 1927, 1969}
-)
 
 # The server's default mode may truncate data silently, or replace InnoDB by an engine without transactions.
 _SESSION: Final = "SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00'"
 
+# A Galera member has received every commit, but may not have applied it yet, and would then look set back. This makes
+# reads (1), updates and deletions (2) and insertions (4) wait until it has.
+_GALERA_SESSION: Final = "SET SESSION wsrep_sync_wait = 7"
+
 
 class MariadbConnection:
-    """A `Connection` to MariaDB."""
+    """A `Connection` to the first host of the URL that answers and, if there are several, accepts writes."""
 
     now_ms = "CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)"
     column_types = {  # noqa: RUF012
@@ -37,27 +35,50 @@ class MariadbConnection:
     }
 
     def __init__(self, url: DatabaseUrl, password: str) -> None:
+        problems = []
+        for address in url.addresses:
+            try:
+                self._connect(url, address, password)
+            except StoreUnreachable as error:
+                problems.append(f"{address}: {error}" if url.fallbacks else str(error))
+            else:
+                return
+        raise StoreUnreachable("; ".join(problems))
+
+    def _connect(self, url: DatabaseUrl, address: ServerAddress, password: str) -> None:
         try:
             try:
-                self._connection = _connected(url, password, _tls_context(url))
+                self._connection = _connected(url, address, password, _tls_context(url))
             except pymysql.OperationalError as error:
                 if error.args[0] != CR.CR_SSL_CONNECTION_ERROR or url.options.get("sslmode", "prefer") != "prefer":
                     raise
-                self._connection = _connected(url, password, None)  # the server has no TLS
+                self._connection = _connected(url, address, password, None)  # the server has no TLS
         except (pymysql.Error, OSError) as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
-        [(version,)] = self.query("SELECT VERSION()")
-        if "mariadb" not in version.lower():
+        try:
+            self._prepare_session(needs_primary=bool(url.fallbacks))
+        except StoreUnreachable:
             self.close()
-            raise StoreFailed(f"the server's version is {version:.64}, but only MariaDB is supported")
+            raise
+
+    def _prepare_session(self, *, needs_primary: bool) -> None:
+        server = dict(self.query("SHOW VARIABLES WHERE variable_name IN ('version', 'read_only', 'wsrep_on')"))
+        if "mariadb" not in server["version"].lower():
+            raise StoreUnreachable(f"the server's version is {server['version']:.64}, but only MariaDB is supported")
+        if needs_primary and server["read_only"] != "OFF":
+            raise StoreUnreachable("the server is read-only")
+        if server.get("wsrep_on") == "ON":
+            if self.query("SHOW STATUS LIKE 'wsrep_ready'") != [("wsrep_ready", "ON")]:
+                raise StoreUnreachable("the Galera member is not ready, or has no quorum")
+            self.execute(_GALERA_SESSION)
 
     def execute(self, sql: str, parameters: Sequence[Any] = ()) -> int:
         """See `Connection.execute`."""
         try:
             return int(self._cursor.execute(sql, parameters or None))
         except (pymysql.Error, OSError) as error:
-            raise _translated(error) from None
+            raise StoreUnreachable(_message(error)) from None
 
     def query(self, sql: str, parameters: Sequence[Any] = ()) -> list[Any]:
         """See `Connection.query`."""
@@ -110,10 +131,12 @@ class MariadbConnection:
             self._connection.close()
 
 
-def _connected(url: DatabaseUrl, password: str, tls: ssl.SSLContext | None) -> "pymysql.Connection[Any]":
+def _connected(
+    url: DatabaseUrl, address: ServerAddress, password: str, tls: ssl.SSLContext | None
+) -> "pymysql.Connection[Any]":
     return pymysql.connect(
-        host=url.host or "localhost",
-        port=url.port,
+        host=address.host or "localhost",
+        port=address.port,
         unix_socket=url.options.get("unix_socket"),
         database=url.database,
         user=url.user or None,
@@ -162,13 +185,6 @@ def _insertion(table: str, store: int, parts: Sequence[Part]) -> str:
     """Writes the values as numbers and hexadecimal literals, which is several times faster than PyMySQL's escaping."""
     rows = [f"({store:d},{_literal(key)},{part:d},{checksum:d},x'{data.hex()}')" for key, part, checksum, data in parts]
     return f"INSERT INTO {table} VALUES {','.join(rows)}"
-
-
-def _translated(error: Exception) -> StorageError:
-    code = error.args[0] if error.args else 0
-    is_client = isinstance(error, OSError | pymysql.InterfaceError | pymysql.InternalError) or not isinstance(code, int)
-    is_transient = is_client or code in _TRANSIENT or 2000 <= code < 3000
-    return (StoreUnreachable if is_transient else StoreFailed)(_message(error))
 
 
 def _message(error: Exception) -> str:

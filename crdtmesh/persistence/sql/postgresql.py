@@ -1,29 +1,31 @@
-"""The PostgreSQL dialect, on psycopg 3."""
+"""The PostgreSQL dialect, on psycopg 3.
+
+Behind a connection pooler, each transaction may run in another server session, which other applications use too. The
+connection then leaves nothing in the session: it prepares no statements, and sends its settings with each transaction.
+"""
 
 # The driver is optional, so types are also checked where it is not installed.
 # mypy: disable-error-code="import-not-found, import-untyped, no-any-return, misc"
 
 import ssl
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import psycopg
+from psycopg.pq import TransactionStatus
 
 from crdtmesh.common.database_urls import DatabaseUrl
-from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreUnreachable
+from crdtmesh.persistence.errors import StoreUnreachable
 from crdtmesh.persistence.sql.connection import CONNECT_TIMEOUT_S, IDLE_TIMEOUT_S, REPLY_TIMEOUT_S, Part, Statement
-
-# Prefixes of SQLSTATE: connection exception, rollback (deadlock), operator intervention (shutdown, timeout), too many
-# connections, lock not available, read-only server (during a failover), idle transaction ended.
-_TRANSIENT: Final = ("08", "40", "57", "53300", "55P03", "25006", "25P03")
 
 # A host that vanishes sends no reset. With these settings TCP notices within about ten seconds.
 _KEEPALIVE: Final = {"keepalives_idle": 5, "keepalives_interval": 2, "keepalives_count": 3, "tcp_user_timeout": 10_000}
 
 # Every query of the store is a range of a primary key. Without statistics, as after a restore, the planner would scan
 # and sort a whole table for each page.
-_PLANNER: Final = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off; SET jit = off"
+_PLANNER: Final = dict.fromkeys(("enable_seqscan", "enable_bitmapscan", "enable_sort", "jit"), "off")
 
 _SCHEMA_LOCK: Final = int.from_bytes(b"crdtmesh", "big")
 
@@ -74,38 +76,55 @@ class PostgresqlConnection:
     column_types = {"name": "VARCHAR(128)", "key": "BYTEA", "data": "BYTEA", "options": ""}  # noqa: RUF012
 
     def __init__(self, url: DatabaseUrl, password: str) -> None:
-        given = {"host": url.host, "port": url.port, "dbname": url.database, "user": url.user, "password": password}
-        settings: dict[str, Any] = {
-            "connect_timeout": CONNECT_TIMEOUT_S,
-            "application_name": "crdtmesh",
-            "client_encoding": "UTF8",
-            **_KEEPALIVE,
-            **{name: value for name, value in given.items() if value},
-            **url.options,
-        }
-        if settings.get("sslmode") == "verify-full" and settings.get("sslrootcert", "system") == "system":
-            # The OpenSSL in psycopg's wheels does not know where this system keeps its authorities.
-            settings["sslrootcert"] = ssl.get_default_verify_paths().cafile or "system"
         try:
-            self._connection = _TimedConnection.connect(autocommit=True, **settings)
+            self._connection = _TimedConnection.connect(autocommit=True, **_parameters(url, password))
         except psycopg.Error as error:
             raise StoreUnreachable(_message(error)) from None
         self._cursor = self._connection.cursor()
-        self.execute(_PLANNER)
+        self._local_settings = ""
+        self._cancelled_waits: list[str] = []
+        self._connection.add_notice_handler(partial(_record_cancelled_wait, self._cancelled_waits))
+        try:
+            # A pooler makes up the process id that it reports to a client, because it has to route cancel requests.
+            self._is_pooled = self.query("SELECT pg_backend_pid()") != [(self._connection.info.backend_pid,)]
+            if self._is_pooled:
+                self._connection.prepare_threshold = None
+            self._set(_PLANNER)
+        except StoreUnreachable:
+            self.close()
+            raise
+
+    def _set(self, settings: Mapping[str, str]) -> None:
+        """Applies settings to all later transactions of this connection."""
+        if self._is_pooled:
+            self._local_settings += "".join(f"SET LOCAL {name} = '{value}'; " for name, value in settings.items())
+        else:
+            self.execute("".join(f"SET {name} = '{value}'; " for name, value in settings.items()))
 
     def execute(self, sql: str, parameters: Sequence[Any] = ()) -> int:
         """See `Connection.execute`."""
-        try:
-            return self._cursor.execute(sql, parameters or None).rowcount
-        except psycopg.Error as error:
-            raise _translated(error) from None
+        return self._run(sql, parameters, is_binary=False).rowcount
 
     def query(self, sql: str, parameters: Sequence[Any] = ()) -> list[Any]:
         """See `Connection.query`."""
+        return self._run(sql, parameters, is_binary=True).fetchall()
+
+    def _run(self, sql: str, parameters: Sequence[Any], *, is_binary: bool) -> psycopg.Cursor[Any]:
+        cursor = self._cursor
         try:
-            return self._cursor.execute(sql, parameters or None, binary=True).fetchall()
+            if self._local_settings and self._connection.info.transaction_status is TransactionStatus.IDLE:
+                # The statements of one message share a transaction, which a BEGIN among them keeps open. Only the
+                # client can bind the parameters of such a message.
+                cursor = psycopg.ClientCursor(self._connection).execute(self._local_settings + sql, parameters or None)
+                while cursor.nextset():
+                    pass
+            else:
+                cursor.execute(sql, parameters or None, binary=is_binary)
         except psycopg.Error as error:
-            raise _translated(error) from None
+            raise StoreUnreachable(_message(error)) from None
+        if self._cancelled_waits:
+            raise StoreUnreachable(self._cancelled_waits.pop())
+        return cursor
 
     def insert(self, table: str, store: int, parts: Sequence[Part]) -> None:
         """See `Connection.insert`."""
@@ -137,12 +156,17 @@ class PostgresqlConnection:
         self.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
 
     def prepare_writer(self) -> None:
-        """See `Connection.prepare_writer`. Stronger levels of `synchronous_commit` stay as they are."""
-        self.execute(f"SET idle_in_transaction_session_timeout = '{IDLE_TIMEOUT_S}s'")
-        self.execute(f"SET lock_timeout = '{_LOCK_TIMEOUT_S}s'")
-        self.execute("SET default_transaction_isolation = 'read committed'")
-        if self.query("SELECT current_setting('synchronous_commit')") == [("off",)]:
-            self.execute("SET synchronous_commit = on")
+        """See `Connection.prepare_writer`. A level of `synchronous_commit` that waits for the standby is kept."""
+        [(level,)] = self.query("SELECT current_setting('synchronous_commit')")
+        isolation = "transaction_isolation" if self._is_pooled else "default_transaction_isolation"
+        settings = {
+            isolation: "read committed",
+            "idle_in_transaction_session_timeout": f"{IDLE_TIMEOUT_S}s",
+            "lock_timeout": f"{_LOCK_TIMEOUT_S}s",
+            "synchronous_commit": level if level in ("remote_write", "remote_apply") else "on",
+            "client_min_messages": "warning",  # for `_record_cancelled_wait`
+        }
+        self._set(settings)
 
     def unsafe_setting(self) -> str:
         """See `Connection.unsafe_setting`."""
@@ -153,10 +177,36 @@ class PostgresqlConnection:
         self._connection.close()
 
 
-def _translated(error: psycopg.Error) -> StorageError:
-    state = error.sqlstate
-    is_transient = state.startswith(_TRANSIENT) if state else isinstance(error, psycopg.OperationalError)
-    return (StoreUnreachable if is_transient else StoreFailed)(_message(error))
+def _parameters(url: DatabaseUrl, password: str) -> dict[str, Any]:
+    """Returns libpq's connection parameters."""
+    given = {"dbname": url.database, "user": url.user, "password": password}
+    if url.host or "service" not in url.options:  # the default port would override that of the service file
+        given["host"] = ",".join(address.host for address in url.addresses)
+        given["port"] = ",".join(str(address.port) for address in url.addresses)
+    parameters: dict[str, Any] = {
+        "connect_timeout": CONNECT_TIMEOUT_S,
+        "application_name": url.options.get("fallback_application_name", "crdtmesh"),
+        **_KEEPALIVE,
+        **{name: value for name, value in given.items() if value},
+        **url.options,
+        "client_encoding": "UTF8",
+    }
+    if any("," in parameters.get(name, "") for name in ("host", "hostaddr")):
+        parameters.setdefault("target_session_attrs", "read-write")  # libpq would settle for a standby
+    if parameters.get("sslmode") == "verify-full" and parameters.get("sslrootcert", "system") == "system":
+        # The OpenSSL in psycopg's wheels does not know where this system keeps its authorities.
+        parameters["sslrootcert"] = ssl.get_default_verify_paths().cafile or "system"
+    return parameters
+
+
+def _record_cancelled_wait(messages: list[str], notice: psycopg.errors.Diagnostic) -> None:
+    """Records the warning that a commit's wait for the synchronous standby was cancelled.
+
+    The server reports such a commit as a success. The warning has no SQLSTATE of its own and its text is translated, so
+    it is recognised by its origin.
+    """
+    if notice.source_function == "SyncRepWaitForLSN":
+        messages.append(f"the standby has not confirmed the commit: {notice.message_primary}")
 
 
 def _message(error: psycopg.Error) -> str:

@@ -3,7 +3,7 @@
 Every transaction begins with the fence of `leases`, which also counts the commit. If the fence does not match, the
 store's row says why:
 
-    our token, one commit more    the reply to our last attempt was lost; the commit is not repeated
+    our token, one commit more    the reply to our last attempt was lost; another write confirms that commit
     no row                        the store was deleted or replaced
     fewer commits                 the database was set back, by a restore or an asynchronous failover
     another token                 another process has taken the store
@@ -154,7 +154,12 @@ class _SqlBackend:
         is_set_back = bool(row.is_set_back) or (
             last is not None and last.store == row.id and last.commits > row.commits
         )
-        taken = leases.take(connection, row, pool=options.pool, holder=self._holder, is_set_back=is_set_back)
+        try:
+            taken = leases.take(connection, row, pool=options.pool, holder=self._holder, is_set_back=is_set_back)
+        except StoreUnreachable:
+            if leases.named(connection, row.cluster, row.node) == row:
+                raise
+            return None  # Galera reports a lost race as a deadlock
         return None if taken is None else (taken, False)
 
     def _create(self, connection: Connection) -> StoreRow | None:
@@ -164,7 +169,7 @@ class _SqlBackend:
         try:
             meta = StoreMeta(node=node, cluster=options.cluster)
             return leases.create(connection, meta, pool=options.pool, holder=self._holder)
-        except StoreFailed:
+        except StoreUnreachable:
             if leases.named(connection, options.cluster, node) is None:
                 raise
             return None
@@ -195,7 +200,18 @@ class _SqlBackend:
                 if is_held := connection.execute(*fence) == 1:
                     _apply(StoreRows(connection, self.store), transaction)
         if not is_held:
-            self._require_commits(connection, self.commits + 1)
+            self._confirm_earlier_attempt(connection)
+
+    def _confirm_earlier_attempt(self, connection: Connection) -> None:
+        """Makes sure that a commit whose reply was lost is durable. Raises if there is no such commit.
+
+        Reading it would prove nothing, because a primary also shows commits that its standby has not received. The
+        server's log is replicated in order, so a later write that is confirmed covers the commit. That write has to
+        change a value, or MariaDB would not log it.
+        """
+        sql = f"UPDATE crdtmesh_stores SET renewed_ms = renewed_ms + 1 {_FENCE}"
+        if not connection.execute(sql, (self.store, self._holder, self.commits + 1)):
+            raise self._fence_error(connection)
 
     def _fence(self, connection: Connection, transaction: Transaction) -> Statement:
         changes: dict[str, Any] = {}
@@ -213,16 +229,16 @@ class _SqlBackend:
         def attempt(connection: Connection) -> None:
             sql = f"UPDATE crdtmesh_stores SET renewed_ms = {connection.now_ms} {_FENCE}"
             if not connection.execute(sql, (self.store, self._holder, self.commits)):
-                self._require_commits(connection, self.commits)
+                raise self._fence_error(connection)
 
         self._call(attempt)
 
-    def _require_commits(self, connection: Connection, commits: int) -> None:
-        """After a fenced UPDATE matched no row: raises `StoreLost` unless we hold the store with this many commits."""
+    def _fence_error(self, connection: Connection) -> StorageError:
+        """Returns the reason why a fenced UPDATE matched no row."""
         url = self._options.url
         row = next(iter(leases.select(connection, "id = %s", self.store)), None)
-        if row is not None and (row.holder, row.commits) == (self._holder, commits):
-            return
+        if row is not None and row.holder == self._holder and row.commits >= self.commits:
+            return StoreUnreachable("the database has switched to another server")
         if row is None:
             lost = f"this node's store in {url} was deleted or replaced"
         elif row.commits < self.commits:
@@ -234,7 +250,7 @@ class _SqlBackend:
         else:
             lost = f"another process has taken the store of node {shown(row.node)} in {url}"
         self._is_held = False
-        raise StoreLost(lost)
+        return StoreLost(lost)
 
     def count_outside(self, checksums: Checksums) -> int:
         return self._call(lambda connection: StoreRows(connection, self.store).count_outside(checksums))

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from crdtmesh.persistence.backend import TABLES, Checksums, Row, Table, before_first
-from crdtmesh.persistence.errors import StoreTooNew
+from crdtmesh.persistence.errors import StoreTooNew, StoreUnreachable
 from crdtmesh.persistence.sql.connection import Connection, Part, atomically
 
 SCHEMA_VERSION: Final = 1
@@ -31,7 +31,7 @@ _STORES: Final = """crdtmesh_stores (
 _ROWS: Final = """crdtmesh_{table} (
     store BIGINT NOT NULL, id {id} NOT NULL, part INTEGER NOT NULL, checksum BIGINT NOT NULL, data {data} NOT NULL,
     PRIMARY KEY (store, id, part)){options}"""
-_SCHEMA: Final = "crdtmesh_schema (version INTEGER NOT NULL){options}"
+_SCHEMA: Final = "crdtmesh_schema (version INTEGER PRIMARY KEY){options}"
 
 
 def has_schema(connection: Connection, where: str) -> bool:
@@ -53,20 +53,28 @@ def has_schema(connection: Connection, where: str) -> bool:
 def require_schema(connection: Connection, where: str) -> None:
     """Creates the tables if they do not exist, and checks that this user may read and change them."""
     if not has_schema(connection, where):
-        types = connection.column_types
-        rows = [_ROWS.format(table=table, id="BIGINT" if table == "log" else types["key"], **types) for table in TABLES]
-        with atomically(connection):
-            connection.lock_schema()
-            # MariaDB commits each CREATE by itself, so the version comes last.
-            for definition in (_STORES.format(**types), *rows, _SCHEMA.format(**types)):
-                connection.execute(f"CREATE TABLE IF NOT EXISTS {definition}")
-            if not connection.query("SELECT 1 FROM crdtmesh_schema"):
-                connection.execute("INSERT INTO crdtmesh_schema VALUES (%s)", (SCHEMA_VERSION,))
-    # A missing privilege would otherwise show only at the first checkpoint, and make the node read-only.
+        try:
+            _create_schema(connection)
+        except StoreUnreachable:
+            if not has_schema(connection, where):  # otherwise another node was faster
+                raise
+    # A missing privilege would otherwise show only at the first checkpoint, and stop all writes.
     for table in ("stores", *TABLES):
         connection.execute(f"INSERT INTO crdtmesh_{table} SELECT * FROM crdtmesh_{table} WHERE 1 = 0")
         change = "UPDATE crdtmesh_stores SET commits = 0" if table == "stores" else f"DELETE FROM crdtmesh_{table}"
         connection.execute(f"{change} WHERE 1 = 0")
+
+
+def _create_schema(connection: Connection) -> None:
+    types = connection.column_types
+    rows = [_ROWS.format(table=table, id="BIGINT" if table == "log" else types["key"], **types) for table in TABLES]
+    with atomically(connection):
+        connection.lock_schema()
+        # MariaDB commits each CREATE by itself, so the version comes last.
+        for definition in (_STORES.format(**types), *rows, _SCHEMA.format(**types)):
+            connection.execute(f"CREATE TABLE IF NOT EXISTS {definition}")
+        if not connection.query("SELECT 1 FROM crdtmesh_schema"):
+            connection.execute("INSERT INTO crdtmesh_schema VALUES (%s)", (SCHEMA_VERSION,))
 
 
 def parts_of(rows: Iterable[Row]) -> Iterator[Part]:

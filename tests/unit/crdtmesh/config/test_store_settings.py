@@ -26,6 +26,13 @@ SPAWN = {"PROXY_DATABASE_TYPE": "mariadb", "PROXY_ACTOR_SYSTEM_NAME": "shops", "
             "x",
         ),
         ("postgresql:///mesh?host=/run/postgresql", "postgresql://:5432/mesh?host=/run/postgresql", ""),
+        ("postgresql://%2Frun%2fpostgresql/mesh", "postgresql://%2Frun%2Fpostgresql:5432/mesh", ""),
+        ("postgresql://a, [::1]:6432/mesh?keepalives=0", "postgresql://a:5432,[::1]:6432/mesh?keepalives=0", ""),
+        ("postgres://db?dbname=mesh&ssl=true&pgbouncer=true", "postgresql://db:5432/mesh?sslmode=require", ""),
+        ("postgresql://?service=mesh", "postgresql://:5432/?service=mesh", ""),
+        ("postgresql://db/mesh?sslpassword=hunter2", "postgresql://db:5432/mesh", ""),
+        ("mysql://a,b/mesh?ssl-mode=REQUIRED&charset=utf8mb4", "mariadb://a:3306,b:3306/mesh?sslmode=require", ""),
+        ("mysql://a/m?sslMode=VERIFY_IDENTITY&ssl_ca=c", "mariadb://a:3306/m?sslmode=verify-full&sslrootcert=c", ""),
     ],
 )
 def test_url_is_read_and_shown_without_its_password(text, canonical, password):
@@ -44,10 +51,12 @@ def test_url_is_read_and_shown_without_its_password(text, canonical, password):
         ("postgresql://mesh:hunter2@db", "names no database"),
         ("postgresql://mesh:hunter2/mesh", "one HOST or HOST:PORT"),
         ("postgresql://mesh:hunter2@db:70000/mesh", "one HOST or HOST:PORT"),
-        ("postgresql://mesh:hunter2@a,b/mesh", "one HOST or HOST:PORT"),
+        ("postgresql://mesh:hunter2@a,/mesh", "one HOST or HOST:PORT"),
         ("mariadb://db/mesh?pasword=hunter2", "unknown option; mariadb takes sslmode"),
         ("mariadb://db/mesh?password=hunter2@x", "write it as %40"),
         ("mariadb://db:3306/mesh?password=hunter2@x", "write it as %40"),
+        ("postgresql://db/mesh?target_session_attr=hunter2", "did you mean target_session_attrs"),
+        ("mariadb://db/mesh?ssl-mode=REQUIRED&sslmode=disable", "two spellings"),
         ("mariadb://db/mesh?sslmode=on", "sslmode: expected one of disable"),
         ("mariadb://db/mesh?connect_timeout=soon", "connect_timeout"),
     ],
@@ -58,7 +67,9 @@ def test_wrong_url_is_refused_without_quoting_it(text, message):
     assert "hunter2" not in str(refused.value)
 
 
-@given(st.lists(st.sampled_from([*"@:/?&=%#[] é\0", "db", "5", "%40", "::1", "password", "sslmode", "require"])))
+@given(
+    st.lists(st.sampled_from([*"@:/?&=%#[], é\0", "db", "5", "%40", "%2F", "::1", "password", "sslmode", "require"]))
+)
 def test_any_text_is_refused_or_read_as_its_canonical_form_is(pieces):
     for text in ("mariadb://{}", "postgresql://{}@db/mesh", "postgresql://db/{}"):
         try:
