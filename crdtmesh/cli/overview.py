@@ -41,6 +41,7 @@ GROUPS: Final = {
         "leave": ("node.leave", "Leave the mesh gracefully and stop the node."),
         "backup": ("node.backup", "Write a node's store into FILE, whether the node runs or not."),
         "restore": ("node.restore", "Make the store of a stopped node from a backup."),
+        "stores": ("node.stores", "List or delete the stores in a database, or accept the loss of a store."),
         "controller": ("node.controller", "Run the Kubernetes controller, or print the objects that it would create."),
     },
     "Security": {

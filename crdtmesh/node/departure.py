@@ -2,6 +2,7 @@
 
 - `leave` removes this node when it leaves permanently.
 - `depart` removes this node when it stops and its data will be lost.
+- `depart_together` removes all but one of the nodes of a store pool that stop at once.
 - `remove_member` removes another node that is already gone.
 
 A rolling update of containers creates nodes with new names. Without a departure, the old names would stay voters. If
@@ -37,6 +38,8 @@ Linked = Callable[[], Collection[str]]
 _LOG: Final = logging.getLogger(__name__)
 
 DEPARTURE_TIMEOUT_S: Final = 5.0
+# Nodes that stop together are removed one at a time. This limit fits into Kubernetes' default grace period of 30 s.
+JOINT_DEPARTURE_TIMEOUT_S: Final = 15.0
 # Polling interval while a departing node waits for a peer to catch up. Anti-entropy brings a peer its missing events
 # within a second.
 REPAIR_PERIOD_S: Final = 0.1
@@ -174,6 +177,34 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
         return False
     logs.event(_LOG, logging.INFO, "voters.departed", systems=len(systems), staying=found[0])
     return True
+
+
+async def depart_together(removals: Removals, pool: Collection[str], linked: Linked) -> None:
+    """Removes this drained node from the voter lists although the other nodes of its store pool are stopping too.
+
+    Their stores outlive them, so a stopping node can take over, unlike in `depart`. Removals are serialized and spare
+    the last voter, whose store then has all data and a majority, however few nodes start later. No node exits while it
+    is a voter and its vote can still help another node to leave.
+    """
+    voters = removals.voters
+
+    def can_leave() -> bool:
+        listed = removals.engine.replica.voter_list()
+        reachable = set(linked()).intersection(listed.voters)
+        return voters.node in listed.voters and len(reachable) + 1 >= listed.majority and not reachable.isdisjoint(pool)
+
+    if not can_leave():
+        return
+    voters.leave()
+    try:
+        async with asyncio.timeout(JOINT_DEPARTURE_TIMEOUT_S):
+            while can_leave():
+                with contextlib.suppress(LevelUnreached):
+                    await removals.remove(voters.node)
+                await asyncio.sleep(REPAIR_PERIOD_S)
+            await removals.propagate()
+    except (CommitLost, TimeoutError):
+        logs.event(_LOG, logging.WARNING, "voters.not_departed", staying=len(voters.of(MESH_SYSTEM)) - 1)
 
 
 async def remove_member(removals: Removals, membership: Membership, name: str, *, is_forced: bool) -> list[str]:

@@ -4,7 +4,7 @@ The tag is text, so that `serf members` can show it: `1;c=CLUSTER;s=START;l=PORT
 cluster's name and secret, so two meshes that share a gossip network never replicate to each other. START is the start
 id, which is new for each run. Optional flags follow:
 
-- `;r=1`: the node's disk has failed.
+- `;r=1`: the node's disk has failed. With `;d=1`, it has only lost its database, and will resume.
 - `;b=1`, `;k=1`, `;w=1`, `;o=1`, `;t=1`: abilities that earlier versions lack.
 - `;u=1`: the node has not caught up, and does not count toward quorum.
 """
@@ -40,6 +40,7 @@ class MeshTag:
         link_port: TCP port of its peer links.
         grpc_port: TCP port of its gRPC endpoint, for tools.
         is_read_only: its disk has failed, so it can't store writes of other nodes.
+        has_store_outage: it is read-only until its database answers again.
         abilities: the features that it supports and earlier versions lack.
         is_uncounted: it does not count toward quorum, because it has not caught up.
     """
@@ -49,6 +50,7 @@ class MeshTag:
     link_port: int
     grpc_port: int
     is_read_only: bool = False
+    has_store_outage: bool = False
     abilities: frozenset[Ability] = ABILITIES
     is_uncounted: bool = False
 
@@ -56,6 +58,7 @@ class MeshTag:
         """The tag's value."""
         text = f"{VERSION};c={self.cluster};s={self.start_id.hex()};l={self.link_port};g={self.grpc_port}"
         text += ";r=1" if self.is_read_only else ""
+        text += ";d=1" if self.has_store_outage else ""
         text += "".join(f";{letter}=1" for letter, ability in _ABILITIES.items() if ability in self.abilities)
         text += ";u=1" if self.is_uncounted else ""
         assert len(text) <= TAG_SIZE_BYTES_MAX
@@ -91,6 +94,7 @@ def decode(text: str) -> MeshTag | None:
         link_port=link_port,
         grpc_port=grpc_port,
         is_read_only=fields.get("r") == "1",
+        has_store_outage=fields.get("d") == "1",
         abilities=frozenset(ability for letter, ability in _ABILITIES.items() if fields.get(letter) == "1"),
         is_uncounted=fields.get("u") == "1",
     )

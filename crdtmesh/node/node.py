@@ -36,7 +36,7 @@ from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
 from crdtmesh.node.data.location import missed_data
 from crdtmesh.node.data.storage import NodeStorage
-from crdtmesh.node.departure import depart, handed_over, heirs, leave, remove_member
+from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
@@ -49,6 +49,8 @@ from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.shutdown import GracePeriod
+from crdtmesh.node.store_outages import announce_outages
+from crdtmesh.node.store_pool import finish_restore
 from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
@@ -159,6 +161,8 @@ class Node:
                 await handed_over(lacking, heirs(self._voters, peers), linked=self._linked)
             if self._storage.goes_with_node:
                 await depart(self._removals, peers, lacking=lacking)
+            if self._storage.claims and not self._storage.problem:
+                await depart_together(self._removals, [row.node for row in self._storage.pool.held], self._linked)
         await self._closing.aclose()
         logs.event(_LOG, logging.INFO, "node.stopped", node=self.config.name)
 
@@ -337,7 +341,7 @@ class Node:
             config.name,
             relink=self._relink,
             invitation=Invitation(config.identity.inviter(config.name)),
-            search_s=search_s(config),
+            search_s=search_s(config, mesh_exists=storage.pool_has_voter),
             is_empty=not replica.systems(),
         )
         self._closing.callback(self._bootstrapper.close)
@@ -347,6 +351,7 @@ class Node:
         self._closing.callback(own_rights.close)
         self._rights = RightsRequests(self._engine, own_rights, wall_ms=wall_clock_ms)
         self._set_hooks()
+        await finish_restore(storage, self._engine, self._voters)
         self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
         self._endpoints = Endpoints(config, self._engine, self._security, self._closing)
@@ -396,6 +401,11 @@ class Node:
         await storage.open(completed)
         self._closing.push_async_callback(close)
         self.config, self.name = storage.config, storage.config.name
+
+    def _start_store_tasks(self) -> None:
+        storage, members = self._storage, self._membership
+        if self.config.database is not None:
+            self._closing.callback(start_task(announce_outages(storage.store, members), name="store outages").cancel)
 
     def _load(self) -> Replica:
         replica = make_replica(self.config)
@@ -449,6 +459,7 @@ class Node:
         self._bootstrapper.begin(self._membership.peers)
         if self._phase is Phase.READ_ONLY:
             self._membership.went_read_only()
+        self._start_store_tasks()
 
     # --- events
 

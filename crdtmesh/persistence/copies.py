@@ -15,6 +15,7 @@ from crdtmesh.persistence.backend import TABLES, Rewritten, Row, Snapshot, Table
 from crdtmesh.persistence.base import StoreMeta
 from crdtmesh.persistence.errors import CorruptRecord, StoreExists, StoreInUse, StoreUnusable
 from crdtmesh.persistence.memory import check_format
+from crdtmesh.persistence.node_files import POOL, POOL_RESTORED, encode_node_names, node_names_in
 from crdtmesh.persistence.row_codec import FORMAT_ENCRYPTED, RowCodec, StorageKeys
 from crdtmesh.persistence.sqlite import SqliteSnapshot
 from crdtmesh.persistence.store_files import COPY, FILES_SCHEMA, drafted, log_of, not_opened, read_meta
@@ -27,12 +28,15 @@ class Copied(NamedTuple):
         meta: the copy's owner and format.
         state_rows: number of state rows: entries, parts of indexes, and a few others.
         log_rows: number of log rows, which hold the changes since the last checkpoint.
+        replaced, kept: the nodes of the copy's pool whose stores it has replaced, and those whose stores remain.
     """
 
     meta: StoreMeta
     state_rows: int
     log_rows: int
     size_bytes: int
+    replaced: Sequence[str] = ()
+    kept: Sequence[str] = ()
 
 
 class Source(NamedTuple):
@@ -40,11 +44,13 @@ class Source(NamedTuple):
 
     Attributes:
         where: its file or URL, for messages.
+        pool: the nodes of its pool, if it is a claimed store.
     """
 
     meta: StoreMeta
     snapshot: Snapshot
     where: str
+    pool: Sequence[str] = ()
 
 
 class Copy:
@@ -76,6 +82,7 @@ class Copy:
         self._source = source
         self._rewritten = rewritten
         self._files = files
+        self._pool_files = {POOL: encode_node_names(source.pool)} if source.pool else {}
         self._codec = RowCodec(keys or {})
         self._codec.admit(source.meta.encryption, source.where)
         self._counts = dict.fromkeys(TABLES, 0)
@@ -86,15 +93,27 @@ class Copy:
             encryption=self._codec.encryption(),
         )
 
+    def replace_pool(self, nodes: Sequence[str]) -> None:
+        """Records that the copy replaces the stores of these nodes, and those of the pool that its backup came from."""
+        earlier = node_names_in(self._source_files().get(POOL))
+        self._pool_files = {POOL_RESTORED: encode_node_names([*nodes, *earlier, self._source.meta.node])}
+
+    def _source_files(self) -> dict[str, bytes]:
+        pages = (self._codec.decode("files", page) for page in self._source.snapshot.pages("files"))
+        return {name.decode(): data for page in pages for name, data in zip(*page, strict=True)}
+
     def pages(self, table: Table) -> Iterator[Sequence[Row]]:
         """Yields the copy's rows of a table. Complexity: O(rows), with a bounded number of them in memory.
 
         Raises:
             CorruptRecord: a row of the source is not what was written.
         """
-        if table == "files" and self._files is not None:
-            if self._files:
-                yield self._codec.encode(table, [name.encode() for name in self._files], [*self._files.values()])
+        if table == "files":
+            files = self._source_files() if self._files is None else self._files
+            files = {name: data for name, data in files.items() if name not in (POOL, POOL_RESTORED)}
+            files |= self._pool_files
+            if files:
+                yield self._codec.encode(table, [name.encode() for name in files], [*files.values()])
             return
         for stored in self._source.snapshot.pages(table):
             rows = dict(zip(*self._codec.decode(table, stored), strict=True))

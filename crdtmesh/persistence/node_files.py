@@ -4,7 +4,9 @@ With a plain SQLite store they are files in the data directory, where earlier ve
 with encryption they are rows of the store, so that the directory may be empty and holds no plaintext.
 """
 
+import json
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +18,22 @@ RUNS: Final = "runs.json"
 PEERS: Final = "peers.json"
 HTTP_HOSTS: Final = "http_hosts.json"
 NAMES: Final = (RUNS, PEERS, HTTP_HOSTS)
+
+# These two exist only as rows, and each holds a list of node names.
+POOL: Final = "pool.json"
+"""In the backup of a claimed store: the nodes of its pool."""
+POOL_RESTORED: Final = "pool_restored.json"
+"""In a store that has replaced its whole pool, until its first start: the nodes whose stores it has replaced."""
+
+
+def encode_node_names(names: Iterable[str]) -> bytes:
+    """Returns the contents of `POOL` or `POOL_RESTORED`."""
+    return json.dumps(sorted(set(names))).encode()
+
+
+def node_names_in(data: bytes | None) -> list[str]:
+    """Reads the result of `encode_node_names`. A missing file has no names."""
+    return [str(name) for name in json.loads(data or b"[]")]
 
 
 class NodeFiles:

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
         SourceLag,
         StorageStatus,
         SystemStatus,
+        UnheldStore,
         WorkStatus,
     )
     from crdtmesh.sdk.client.jobs import Job, JobStatus, JobStep
@@ -218,6 +219,7 @@ __all__ = [
     "TwoPhaseSet",
     "UWMap",
     "Undone",
+    "UnheldStore",
     "UnknownAction",
     "UnknownActor",
     "UnknownJob",
@@ -262,6 +264,7 @@ _MODULES: Final = {
     "PeerStatus": "client.cluster",
     "SecurityStatus": "client.cluster",
     "StorageStatus": "client.cluster",
+    "UnheldStore": "client.cluster",
     "SystemStatus": "client.cluster",
     "Job": "client.jobs",
     "JobStatus": "client.jobs",

@@ -18,6 +18,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_POOL_KEPT = (
+    "warning: the kept stores of the pool will bring this store up to date, deletions included. To go back to the "
+    "backup, stop all nodes of the pool, and restore it with --store-claim --replace"
+)
+
 _FILE = click.argument("backup", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
 
 
@@ -29,7 +34,8 @@ def command(backup: Path, output: str, **options: object) -> None:
     """Write a node's store into FILE, whether the node runs or not.
 
     The node is that of --data-dir or --name. The file holds what was committed at one moment, and every row is
-    verified. With a storage key the backup is encrypted; an encrypted store needs its key.
+    verified. With a storage key the backup is encrypted; an encrypted store needs its key. With --store-claim, a name
+    that has no store selects the store of one of the pool's voters.
     """
     from crdtmesh.node.data.backups import back_up, back_up_database
     from crdtmesh.node.data.store_access import DatabaseNote, database_in_force, sql_options, storage_keys
@@ -49,20 +55,25 @@ def command(backup: Path, output: str, **options: object) -> None:
 @click.command()
 @_FILE
 @directory_options
-@click.option("--replace", is_flag=True, help="Overwrite the node's store in the database of --store.")
+@click.option(
+    "--replace", is_flag=True, help="Overwrite the node's store in the database of --store, or its whole pool."
+)
 @format_option
 def restore_command(backup: Path, output: str, replace: bool, **options: object) -> None:
     """Make the store of a stopped node from a backup.
 
     The store is made in the database of --store, or else in the data directory, which must be empty. The node may
     differ from that of the backup; its cluster must be the same.
+
+    With --store-claim and --replace, the backup replaces all stores of the pool if none of its nodes runs. To copy
+    single entries into a running mesh, use crdtmesh state restore.
     """
     from crdtmesh.node.data.backups import restore, restore_database
     from crdtmesh.node.data.store_access import sql_options, storage_keys
 
     config = load_config(options)
     url, keys, directory = config.database, storage_keys(config), config.data_path
-    where = {"data_dir": str(directory)}
+    where: dict[str, Any] = {"data_dir": str(directory)}
     if url is None:
         if replace:
             raise ConfigError("--replace needs a database in --store; move a data directory away instead")
@@ -71,7 +82,13 @@ def restore_command(backup: Path, output: str, replace: bool, **options: object)
         target = sql_options(config, url, keys)
         copied, moved = _done(lambda: restore_database(backup, target, directory, replaces=replace))
         where |= {"store": str(url), **({} if moved is None else {"previous_store": str(moved)})}
+    if copied.replaced:
+        where["replaced_stores"] = copied.replaced
+    if copied.kept:
+        where["kept_stores"] = copied.kept
     _print(copied, where, output)
+    if copied.kept and output != "json":
+        click.echo(_POOL_KEPT, err=True)
 
 
 def _done(work: Callable[[], T]) -> T:

@@ -54,6 +54,7 @@ def _show(status: NodeStatus) -> None:
                 for peer in status.peers
             ],
         )
+    _show_unheld(status.storage)
     _show_work(status)
     if status.systems:
         click.echo()
@@ -70,6 +71,13 @@ def _show(status: NodeStatus) -> None:
                 for system in status.systems
             ],
         )
+
+
+def _show_unheld(storage: StorageStatus) -> None:
+    if storage.unheld:
+        click.echo()
+        rows = [(each.node, each.pool or "-", _yes(each.is_voter), ",".join(each.keys)) for each in storage.unheld]
+        echo_table(("UNHELD STORE", "POOL", "VOTER", "KEYS"), rows)
 
 
 def _show_work(status: NodeStatus) -> None:

@@ -1,6 +1,7 @@
 """The storage of a running node: opens the store that the settings select, and watches it.
 
-The watch reads the key file again, reports outages of the database, and stops a node that has lost its store.
+The watch reads the key file again, reports outages of the database, and stops a node whose store in a database has
+failed. A restart is all that such a node needs, whereas a failed disk needs an operator.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.common.entry_keys import MESH_SYSTEM
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import ConfigError, StartError
@@ -24,14 +26,16 @@ from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
 from crdtmesh.persistence.base import Completion, StoreMeta
 from crdtmesh.persistence.directory_lock import PATIENCE_S, lock
+from crdtmesh.persistence.errors import StoreVanished
 from crdtmesh.persistence.node_files import NodeFiles
-from crdtmesh.persistence.row_codec import PLAIN
-from crdtmesh.persistence.sql.store import SqlStore
+from crdtmesh.persistence.row_codec import PLAIN, key_ids_in
+from crdtmesh.persistence.sql.leases import Listing
+from crdtmesh.persistence.sql.store import SqlOptions, SqlStore
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 from crdtmesh.persistence.store_files import DATABASE_NAME
 from crdtmesh.persistence.threaded import ThreadedStore
 from crdtmesh.replication.replica import Replica
-from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StorageStatus
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StorageStatus, UnheldStore
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -41,6 +45,9 @@ FILES_PERIOD_S: Final = 2.0
 
 OUTAGE_S: Final = 2.0
 """A database that is silent for this long counts as unreachable. It is less than `LeaseTimes.watch_s`."""
+
+UNHELD_SHOWN_MAX: Final = 100
+"""Bounds the size of a status. `crdtmesh stores` lists all stores."""
 
 
 class NodeStorage:
@@ -108,8 +115,16 @@ class NodeStorage:
         config = self.config
         config.data_path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._releasing.callback(lock(config.data_path, patience_s=PATIENCE_S).release)
-        store = SqlStore(dataclasses.replace(sql_options(config, url, self._keys), rewritten=OWN_ROWS), completed)
-        meta = self._opened(store)
+        note = DatabaseNote.read(config.data_path)
+        store = SqlStore(dataclasses.replace(self.sql_options(), rewritten=OWN_ROWS), completed)
+        try:
+            meta = self._opened(store)
+        except StoreVanished as error:
+            raise StoreVanished(
+                f"{error}, but this node kept its state in {note.url if note else url}. Check the setting `store`, or "
+                "restore the database or a backup. To start empty and lose what no other node has, run: "
+                f"crdtmesh stores accept-loss --data-dir {shlex.quote(str(config.data_path.absolute()))}"
+            ) from None
         self.config = dataclasses.replace(config, name=meta.node, data_dir=config.data_path)
         logs.event(_LOG, logging.INFO, "store.opened", store=str(url), node=meta.node, is_new=meta.is_fresh)
         self._write_note()
@@ -117,6 +132,11 @@ class NodeStorage:
             self._warn(Condition.STORE_SET_BACK, url=url)
         if store.unsafe_setting:
             self._warn(Condition.STORE_UNSAFE, url=url, setting=store.unsafe_setting)
+
+    def sql_options(self) -> SqlOptions:
+        """Returns how to reach this node's database, with the current storage keys."""
+        assert self._url is not None
+        return sql_options(self.config, self._url, self._keys)
 
     def _opened(self, store: ThreadedStore) -> StoreMeta:
         meta = store.open()
@@ -143,13 +163,34 @@ class NodeStorage:
 
     def close(self) -> None:
         """Commits what is queued, and releases the store and the directory. Blocks; the engine must have stopped."""
-        if isinstance(self.store, SqlStore) and self._replica is not None:
-            self.store.record_voter(is_voter=self.config.name in self._replica.voter_list().voters)
+        self._record_voter()
         self.store.close()
         self._write_note()
         self._releasing.close()
 
+    def _record_voter(self) -> None:
+        if isinstance(self.store, SqlStore) and self._replica is not None:
+            self.store.record_voter(is_voter=self._is_voter(self.config.name))
+
+    def _is_voter(self, node: str) -> bool:
+        return self._replica is not None and node in self._replica.voters(MESH_SYSTEM)
+
     # --- views
+
+    @property
+    def _others(self) -> Listing:
+        return self.store.others if isinstance(self.store, SqlStore) else Listing()
+
+    @property
+    def pool(self) -> Listing:
+        """The other stores of this node's pool; none if it does not claim."""
+        name = self.config.store_pool or self.config.system
+        return self._others.where(lambda row: self.claims and row.pool == name)
+
+    @property
+    def pool_has_voter(self) -> bool:
+        """Whether another store of the pool belongs to a voter, which proves that the mesh exists."""
+        return any(not row.has_left for row in self.pool.rows)
 
     @property
     def location(self) -> str:
@@ -188,6 +229,12 @@ class NodeStorage:
             keys=[] if key_ids == [PLAIN] else key_ids,
             rows_to_encrypt=0 if running is None else running.rows_total,
             rows_encrypted=0 if running is None else running.rows_done,
+            unheld=[
+                UnheldStore(
+                    node=row.node, pool=row.pool, keys=key_ids_in(row.encryption), voter=self._is_voter(row.node)
+                )
+                for row in self._others.unheld[:UNHELD_SHOWN_MAX]
+            ],
         )
 
     def free_bytes(self) -> int | None:
@@ -204,6 +251,19 @@ class NodeStorage:
             yield Condition.STORAGE_KEY_DROPPED.says(keys=", ".join(missing))
         if (running := self.store.reencryption) is not None and running.problem:
             yield Condition.OLD_ROWS_REMAIN.says(reason=running.problem)
+        if self._keys:
+            yield from self._unheld_key_warnings()
+
+    def _unheld_key_warnings(self) -> Iterator[str]:
+        """Warns of unheld stores that are plain or have an old key. Nodes outside the pool may have their own keys."""
+        current, *old = self._keys
+        pool = self.pool.unheld
+        for row in self._others.unheld[:UNHELD_SHOWN_MAX]:
+            stale = [key for key in key_ids_in(row.encryption) if key != current and (row in pool or key in old)]
+            if PLAIN in key_ids_in(row.encryption):
+                yield Condition.UNHELD_STORE_STALE.says(name=row.node, problem="is not encrypted")
+            elif stale:
+                yield Condition.UNHELD_STORE_STALE.says(name=row.node, problem=f"needs key {', '.join(stale)}")
 
     # --- the watch
 
@@ -222,13 +282,14 @@ class NodeStorage:
             if len(key_ids) > 1 and len(store.key_ids) == 1:
                 logs.event(_LOG, logging.INFO, "store.encrypted", key=store.key_ids[0])
             was_unreachable, key_ids = is_unreachable, store.key_ids
+            self._record_voter()
             if clock() >= files_due_s:
                 files_due_s = clock() + FILES_PERIOD_S
                 self.reload_keys()
                 if self._url is not None:
                     await asyncio.to_thread(self._write_note)
         _await_store(engine)  # an idle node learns of the failure by this write
-        if store.is_lost:
+        if self._url is not None:
             on_lost(str(store.failure))
 
     def reload_keys(self) -> None:

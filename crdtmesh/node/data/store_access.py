@@ -30,7 +30,8 @@ DATABASE_NOTE: Final = "database.json"
 class DatabaseNote(NamedTuple):
     """A note in the data directory of a node that uses a database. The node does not need it to start.
 
-    It lets a start notice that the database was restored to an older state, or that the setting `store` was forgotten.
+    It lets a start notice that the database was restored to an older state or has lost the store, or that the setting
+    `store` was forgotten.
     """
 
     url: str
@@ -60,6 +61,8 @@ def database_in_force(config: NodeConfig) -> DatabaseUrl | None:
 def sql_options(config: NodeConfig, url: DatabaseUrl, keys: StorageKeys) -> SqlOptions:
     """Returns the options of the node's store in a database."""
     note = DatabaseNote.read(config.data_path)
+    if note is not None and note.node != config.name and not config.store_claim:
+        note = None  # another node has used this directory
     return SqlOptions(
         url=url,
         node=config.name,

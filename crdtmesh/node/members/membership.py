@@ -70,6 +70,7 @@ class Membership:
         self._security = security
         self._tag = tag
         self._on_change = on_change
+        self._ignores_outages = False
         # A node without discovery does not contact the peers of its last run either.
         self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
         # A trial cluster uses the faster timing, because it runs on one machine and users wait for it to detect faults.
@@ -104,7 +105,15 @@ class Membership:
 
     def went_read_only(self) -> None:
         """Announces to the other nodes that this node's disk accepts no more writes."""
-        self._publish_tag(dataclasses.replace(self._tag, is_read_only=True))
+        self._publish_tag(dataclasses.replace(self._tag, is_read_only=True, has_store_outage=False))
+
+    def set_store_outage(self, *, is_announced: bool, may_be_shared: bool) -> None:
+        """Announces or withdraws an outage of the database. While it may be shared, those of peers are ignored."""
+        if may_be_shared != self._ignores_outages:
+            self._ignores_outages = may_be_shared
+            self._on_change()
+        if is_announced != self._tag.has_store_outage:
+            self._publish_tag(dataclasses.replace(self._tag, is_read_only=is_announced, has_store_outage=is_announced))
 
     def _publish_tag(self, tag: MeshTag) -> None:
         if tag != self._tag:
@@ -174,8 +183,12 @@ class Membership:
         return {member.name: tag.start_id.hex() for member, tag in self._present()}
 
     def read_only(self) -> set[str]:
-        """Names of the nodes whose disk has failed."""
-        return {member.name for member, tag in self._present() if tag.is_read_only}
+        """Names of the nodes whose disk has failed, or that have lost a database which is not down for this node."""
+        return {
+            member.name
+            for member, tag in self._present()
+            if tag.is_read_only and not (tag.has_store_outage and self._ignores_outages)
+        }
 
     def lost(self) -> set[str]:
         """Returns the names of the nodes that gossip has declared dead, as opposed to those that left."""

@@ -84,10 +84,15 @@ def forget_run(files: NodeFiles, replica: Replica, *, has_started: Callable[[], 
         _write(files, [each for each in _read(files) if each != own])
 
 
+def runs_in(data: bytes) -> list[str]:
+    """Returns the replica ids in the contents of a node's file `RUNS`, in hex and oldest first."""
+    return [bytes.fromhex(each).hex() for each in json.loads(data)["replica_ids"]]
+
+
 def _read(files: NodeFiles) -> list[str]:
     try:
         data = files.read(RUNS)
-        return [] if data is None else [bytes.fromhex(each).hex() for each in json.loads(data)["replica_ids"]]
+        return [] if data is None else runs_in(data)
     except (OSError, ValueError, KeyError, TypeError) as error:
         logs.event(_LOG, logging.WARNING, "runs.unreadable", path=files.where(RUNS), reason=str(error))
         return []

@@ -42,14 +42,17 @@ REACH_S: Final = 0.5
 # stopped, in which case it has been declared dead by then.
 UNLINKED_S: Final = 10.0
 
+# Search time of a node whose database shows that the mesh exists. Its voters may still be loading their stores.
+EXISTING_MESH_S: Final = 60.0
+
 _AGAIN_S: Final = 0.05
 _SELDOM_S: Final = 1.0
 
 
-def search_s(config: NodeConfig) -> float:
+def search_s(config: NodeConfig, *, mesh_exists: bool = False) -> float:
     """Returns how many seconds a node with these settings searches for peers before it bootstraps a mesh."""
     if config.join:
-        return CONTACT_S
+        return EXISTING_MESH_S if mesh_exists else CONTACT_S
     return 0.0 if config.discovery in ("none", "static") else DISCOVERY_WAIT_S
 
 

@@ -151,6 +151,15 @@ class Voters:
                 self._update(voters_key(system), "add", self.node)
         return self.remove(node)
 
+    def succeed(self, nodes: Iterable[str]) -> None:
+        """Removes nodes by force whose stores were all replaced by this node's, and registers this node instead."""
+        gone = sorted({*nodes} - {self.node})
+        for system in self._systems():
+            if {self.node, *gone}.intersection(self.of(system)):
+                self._update(voters_key(system), "add", self.node)
+        for node in gone:
+            self.remove(node)
+
     def _systems(self) -> list[str]:
         return [view.key.key.removeprefix(VOTERS_PREFIX) for view in self._replica.entries(MESH_SYSTEM, VOTERS_PREFIX)]
 

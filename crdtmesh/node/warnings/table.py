@@ -88,6 +88,10 @@ class Condition(Enum):
     STORE_UNSAFE = _Row(
         "{url} runs with {setting}, so a crash of that server can lose acknowledged writes", event="store.unsafe"
     )
+    UNHELD_STORE_STALE = _Row(
+        "the store of node {name!r} {problem}, and no running node holds it: start a node on it. If the node is gone "
+        "permanently: crdtmesh members remove {name}, and outside a pool crdtmesh stores delete {name} --force"
+    )
     STORAGE_KEYS_UNREADABLE = _Row("the node goes on with the storage keys that it has, but can't restart: {reason}")
     STORAGE_KEY_DROPPED = _Row(
         "key {keys} is gone from the key file, but rows still use it; do not restart the node until this warning ends"
@@ -199,6 +203,9 @@ class Condition(Enum):
     VOTERS_BROKEN = _Row(
         "the disk refused a write, so it does not count toward quorum: {names}{share}; free space or fix the disk, and "
         "restart the node",
+    )
+    VOTERS_WITHOUT_DATABASE = _Row(
+        "voters that can't write to their database: {names}{share}; crdtmesh status on them names the cause",
     )
     VOTER_WITHOUT_DATA = _Row(
         "{name!r} started without its data, as did more than half of the voters. What they had acknowledged may be "

@@ -16,7 +16,7 @@ class _Unable(NamedTuple):
     Attributes:
         voters: the total number of voters, including the healthy ones.
         absent: voters that are not present or have no link to this node.
-        broken: voters whose disk has refused a write.
+        broken: voters whose disk has refused a write, or whose database is unreachable.
         behind: voters that have not caught up since they started.
     """
 
@@ -55,7 +55,11 @@ def voter_warnings(node: str, present: Collection[gossip.Member], voters: Collec
     elif unable.behind and unable.spare < 0 and node not in unable.behind:
         share = unable.consequence(unable.behind)
         found.append(Condition.VOTERS_BEHIND.says(names=_names(unable.behind), share=share))
-    if broken := [name for name in unable.broken if name != node]:
+    outages = {each.name for each in present if (tag := decode(each.tags.get(TAG, ""))) and tag.has_store_outage}
+    if waiting := [name for name in unable.broken if name != node and name in outages]:
+        share = unable.consequence(unable.broken)
+        found.append(Condition.VOTERS_WITHOUT_DATABASE.says(names=_names(waiting), share=share))
+    if broken := [name for name in unable.broken if name != node and name not in outages]:
         found.append(Condition.VOTERS_BROKEN.says(names=_names(broken), share=unable.consequence(unable.broken)))
     return found
 

@@ -12,7 +12,7 @@ reconnected. Session locks are not used, because a restart of the database frees
 
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -42,7 +42,7 @@ class StoreRow(NamedTuple):
 
     Attributes:
         pool: nodes of this pool may claim the store; empty if it belongs to a node with a stable name.
-        has_left: its node was not a voter when it released the store.
+        has_left: its node is not a voter, as far as its last holder knew.
         holder: empty if the last holder has released the store.
     """
 
@@ -72,6 +72,39 @@ class StoreRow(NamedTuple):
         )
 
 
+class Listing(NamedTuple):
+    """Stores at one moment. A store is unheld if it was released, or if its holder is presumed dead."""
+
+    held: Sequence[StoreRow] = ()
+    unheld: Sequence[StoreRow] = ()
+
+    @property
+    def rows(self) -> list[StoreRow]:
+        """All stores."""
+        return [*self.held, *self.unheld]
+
+    def where(self, is_wanted: Callable[[StoreRow], bool]) -> "Listing":
+        """Returns the stores that meet a condition."""
+        return Listing([*filter(is_wanted, self.held)], [*filter(is_wanted, self.unheld)])
+
+
+class LeaseWatch:
+    """Finds expired leases by listing a cluster's stores repeatedly. After an outage, begin a new watch."""
+
+    def __init__(self, cluster: str, expiry_s: float) -> None:
+        self._cluster = cluster
+        self._expiry_s = expiry_s
+        self._since_s: dict[StoreRow, float] = {}
+
+    def poll(self, connection: Connection) -> Listing:
+        """Lists the stores. A lease has expired once this watch has seen its row unchanged for `expiry_s`."""
+        now_s = time.monotonic()
+        rows = select(connection, "cluster = %s ORDER BY node", self._cluster)
+        self._since_s = {row: self._since_s.get(row, now_s) for row in rows}
+        held = [row for row in rows if row.holder and now_s - self._since_s[row] < self._expiry_s]
+        return Listing(held, [row for row in rows if row not in held])
+
+
 _COLUMNS: Final = ", ".join(StoreRow._fields)
 
 
@@ -91,7 +124,7 @@ def named(connection: Connection, cluster: str, node: str) -> StoreRow | None:
 def create(connection: Connection, meta: StoreMeta, *, pool: str, holder: str) -> StoreRow:
     """Inserts the row of a new store. Raises `StoreUnreachable` if the node has a store already."""
     identity = secrets.randbits(62), meta.cluster, meta.node, meta.format_version, new_disk_id(), meta.encryption
-    row = StoreRow(*identity, pool, has_left=False, is_set_back=False, holder=holder, commits=0, renewed_ms=0)
+    row = StoreRow(*identity, pool, has_left=bool(holder), is_set_back=False, holder=holder, commits=0, renewed_ms=0)
     values = f"{'%s, ' * (len(row) - 1)}{connection.now_ms}"
     connection.execute(f"INSERT INTO crdtmesh_stores ({_COLUMNS}) VALUES ({values})", row[:-1])
     return row
@@ -104,7 +137,7 @@ def take(connection: Connection, row: StoreRow, *, pool: str, holder: str, is_se
     """
     disk_id = new_disk_id() if is_set_back else row.disk_id
     is_taken = connection.execute(
-        "UPDATE crdtmesh_stores SET holder = %s, pool = %s, disk_id = %s, is_set_back = %s, has_left = FALSE,"
+        "UPDATE crdtmesh_stores SET holder = %s, pool = %s, disk_id = %s, is_set_back = %s,"
         f" commits = commits + 1, renewed_ms = {connection.now_ms}"
         " WHERE id = %s AND holder = %s AND commits = %s AND renewed_ms = %s",
         (holder, pool, disk_id, is_set_back, row.id, row.holder, row.commits, row.renewed_ms),
@@ -134,12 +167,31 @@ def await_named(connection: Connection, cluster: str, node: str, times: LeaseTim
     return row
 
 
-def await_claimable(connection: Connection, cluster: str, pool: str, node: str, times: LeaseTimes) -> StoreRow | None:
+def await_listing(connection: Connection, cluster: str, times: LeaseTimes) -> Listing:
+    """Lists a cluster's stores, once each holder has renewed its lease or has been silent for `watch_s`."""
+    watch = LeaseWatch(cluster, times.watch_s)
+    listing = watch.poll(connection)
+    first_seen = set(listing.held)
+    while first_seen.intersection(listing.held):
+        time.sleep(times.renewal_s / 4)
+        listing = watch.poll(connection)
+    return listing
+
+
+def await_claimable(
+    connection: Connection,
+    cluster: str,
+    pool: str,
+    node: str,
+    times: LeaseTimes,
+    *,
+    can_open: Callable[[StoreRow], bool],
+) -> StoreRow | None:
     """Returns the store of a pool that a starting node should claim; None if live processes hold all of them.
 
     A free store of a voter is claimed first. Until there is such a store, it waits for every held store to be renewed
     or to expire. A pod that replaces a killed pod would otherwise begin a new store, and leave a voter behind that
-    never returns.
+    never returns. The store of a non-voter is skipped if this node can't open it, because it is not needed to start.
     """
     first_seen: dict[int, tuple[StoreRow, float]] = {}
     while True:
@@ -147,6 +199,8 @@ def await_claimable(connection: Connection, cluster: str, pool: str, node: str, 
         free: list[StoreRow] = []
         is_undecided = False
         for row in select(connection, "cluster = %s AND pool = %s", cluster, pool):
+            if row.has_left and not can_open(row):
+                continue
             now_s = time.monotonic()
             first, since_s = first_seen.setdefault(row.id, (row, now_s))
             # The server's clock may have been set back, so also count how long we have watched this lease.

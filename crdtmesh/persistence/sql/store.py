@@ -14,21 +14,31 @@ it as a restored backup.
 
 import contextlib
 import secrets
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.persistence.backend import Checksums, MetaCheck, Rewritten, Row, Table, Transaction
 from crdtmesh.persistence.base import Completion, StoreMeta
-from crdtmesh.persistence.errors import StorageError, StoreFailed, StoreLost, StoreUnreachable, StoreUnusable, shown
+from crdtmesh.persistence.errors import (
+    StorageError,
+    StoreFailed,
+    StoreLost,
+    StoreUnreachable,
+    StoreUnusable,
+    StoreVanished,
+    shown,
+)
 from crdtmesh.persistence.memory import check_format
 from crdtmesh.persistence.row_codec import StorageKeys
 from crdtmesh.persistence.sql import leases
 from crdtmesh.persistence.sql.connection import Connection, Statement, atomically
 from crdtmesh.persistence.sql.drivers import connect
-from crdtmesh.persistence.sql.leases import LeaseTimes, StoreRow
-from crdtmesh.persistence.sql.tables import StoreRows, parts_of, require_schema
+from crdtmesh.persistence.sql.leases import LeaseTimes, LeaseWatch, Listing, StoreRow
+from crdtmesh.persistence.sql.tables import StoreRows, has_schema, parts_of, require_schema
 from crdtmesh.persistence.threaded import ThreadedStore
 
 T = TypeVar("T")
@@ -56,7 +66,7 @@ class SqlOptions:
         pool: if set, claim any unheld store of this pool. If empty, open the store of `node`.
         keys: storage keys; with none, rows are not encrypted.
         last_position: the position that an earlier run saved outside the database. If the store has fewer commits, it
-            was set back.
+            was set back. If the store is missing, it has vanished.
         rewritten: see `ThreadedStore`.
     """
 
@@ -92,8 +102,13 @@ class SqlStore(ThreadedStore):
         """A server setting under which a crash loses commits; empty if there is none."""
         return self._sql.unsafe_setting
 
+    @property
+    def others(self) -> Listing:
+        """The other stores of the cluster. The writer thread lists them at every second renewal."""
+        return self._sql.listing.where(lambda row: row.id != self._sql.store)
+
     def record_voter(self, *, is_voter: bool) -> None:
-        """Records at `close` whether the node is a voter, because stores of voters are claimed first."""
+        """Records with the next write whether the node is a voter, because stores of voters are claimed first."""
         self._sql.has_left = not is_voter
 
 
@@ -115,6 +130,10 @@ class _SqlBackend:
         self._connection: Connection | None = None
         self._log_ids = range(1, 1)
         self._is_held = False
+        self._watch = LeaseWatch(options.cluster, options.times.expiry_s)
+        self._listed_s = time.monotonic()
+        self._stored_has_left = False
+        self.listing = Listing()
         self.renewal_s: float | None = options.times.renewal_s
         self.store = 0
         self.commits = 0
@@ -125,23 +144,47 @@ class _SqlBackend:
         try:
             with refusing(self._options.url):
                 connection = self._connected()
+                self._require_last_store(connection)
                 require_schema(connection, str(self._options.url))
                 self.unsafe_setting = connection.unsafe_setting()
                 while (taken := self._take(connection, check)) is None:
                     pass  # another process was faster
                 row, is_fresh = taken
                 self.store, self.commits, self._is_held = row.id, row.commits, True
-                self.has_left = is_fresh or bool(row.has_left)
+                self.has_left = self._stored_has_left = bool(row.has_left)
+                self.listing = self._watch.poll(connection)
                 self._log_ids = StoreRows(connection, row.id).log_ids()
         except BaseException:
             self.close()
             raise
         return replace(row.meta, is_fresh=is_fresh)
 
+    def _require_last_store(self, connection: Connection) -> None:
+        """Raises `StoreVanished` if the store of the last run is gone, and no restored store has replaced it.
+
+        The nodes of a pool delete each other's stores, but never the last. This check precedes the creation of the
+        tables, because they would make a pending restore of the database fail.
+        """
+        options, last = self._options, self._options.last_position
+        if last is None:
+            return
+        column, value = ("pool", options.pool) if options.pool else ("node", options.node)
+        condition = f"id = %s OR (cluster = %s AND {column} = %s)"
+        has_tables = has_schema(connection, str(options.url))
+        if not (has_tables and leases.select(connection, condition, last.store, options.cluster, value)):
+            raise StoreVanished(f"{options.url} has no store of {column} {shown(value)}")
+
     def _take(self, connection: Connection, check: MetaCheck) -> tuple[StoreRow, bool] | None:
         options = self._options
         if options.pool:
-            row = leases.await_claimable(connection, options.cluster, options.pool, options.node, options.times)
+            row = leases.await_claimable(
+                connection,
+                options.cluster,
+                options.pool,
+                options.node,
+                options.times,
+                can_open=partial(_can_open, check),
+            )
         else:
             row = leases.await_named(connection, options.cluster, options.node, options.times, str(options.url))
         if row is None:
@@ -187,6 +230,7 @@ class _SqlBackend:
             yield StoreRows(connection, self.store)
 
     def commit(self, transaction: Transaction) -> None:
+        self._call(self._refresh)
         self._call(lambda connection: self._commit(connection, transaction))
         self.commits += 1
 
@@ -231,7 +275,21 @@ class _SqlBackend:
             if not connection.execute(sql, (self.store, self._holder, self.commits)):
                 raise self._fence_error(connection)
 
+        self._call(self._refresh)
         self._call(attempt)
+
+    def _refresh(self, connection: Connection) -> None:
+        """Stores a change of `has_left`, and lists the cluster's stores if that is due."""
+        if (has_left := self.has_left) != self._stored_has_left:
+            sql = "UPDATE crdtmesh_stores SET has_left = %s WHERE id = %s AND holder = %s"
+            connection.execute(sql, (has_left, self.store, self._holder))
+            self._stored_has_left = has_left
+        times, age_s = self._options.times, time.monotonic() - self._listed_s
+        if age_s >= times.watch_s:  # the database has stalled, so the other holders could not renew either
+            self._watch = LeaseWatch(self._options.cluster, times.expiry_s)
+        if age_s >= 2 * times.renewal_s:
+            self.listing = self._watch.poll(connection)
+            self._listed_s += age_s
 
     def _fence_error(self, connection: Connection) -> StorageError:
         """Returns the reason why a fenced UPDATE matched no row."""
@@ -276,6 +334,7 @@ class _SqlBackend:
             return work(self._connected())
         except StorageError:
             self._disconnect()
+            self._watch = LeaseWatch(self._options.cluster, self._options.times.expiry_s)
             raise
 
     def _connected(self) -> Connection:
@@ -288,6 +347,15 @@ class _SqlBackend:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+
+
+def _can_open(check: MetaCheck, row: StoreRow) -> bool:
+    try:
+        check_format(row.meta, where="")
+        check(row.meta, "")
+    except StorageError:
+        return False
+    return True
 
 
 def _apply(rows: StoreRows, transaction: Transaction) -> None:

@@ -91,9 +91,9 @@ class StoreRows:
         self._connection = connection
         self._store = store
 
-    def pages(self, table: Table) -> Iterator[Sequence[Row]]:
-        """Yields all rows of a table; see `Snapshot.pages`."""
-        after = before_first(table)
+    def pages(self, table: Table, *, after: Any = None) -> Iterator[Sequence[Row]]:
+        """Yields all rows of a table, or those after a key; see `Snapshot.pages`."""
+        after = after or before_first(table)
         while rows := self.page(table, after):
             yield rows
             after = rows[-1][0]

@@ -191,6 +191,23 @@ class MajorityStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class UnheldStore:
+    """A store in a database whose node is not running. Nobody updates or re-encrypts it.
+
+    Attributes:
+        node: the name of its node.
+        pool: the pool whose nodes may claim it; empty if its node has a stable name.
+        keys: ids of the keys that its rows are encrypted with; "plain" stands for rows that are not encrypted.
+        is_voter: whether its node is on the voter list.
+    """
+
+    node: str
+    pool: str
+    keys: tuple[str, ...]
+    is_voter: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StorageStatus:
     """Where a node stores its state, and the status of its encryption.
 
@@ -199,12 +216,14 @@ class StorageStatus:
         keys: ids of the keys that rows are encrypted with, the current key first; "plain" stands for rows that are not
             encrypted yet. Empty without encryption, and a single id once all rows have the current key.
         rows_to_encrypt, rows_encrypted: progress of the re-encryption that is running; both are 0 otherwise.
+        unheld: the cluster's stores in the same database that no running node holds; at most 100.
     """
 
     store: str = ""
     keys: tuple[str, ...] = ()
     rows_to_encrypt: int = 0
     rows_encrypted: int = 0
+    unheld: tuple[UnheldStore, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -492,6 +492,8 @@ type StorageStatus struct {
 	// Progress of the re-encryption that is running; both are 0 otherwise.
 	RowsToEncrypt uint64 `protobuf:"varint,3,opt,name=rows_to_encrypt,json=rowsToEncrypt,proto3" json:"rows_to_encrypt,omitempty"`
 	RowsEncrypted uint64 `protobuf:"varint,4,opt,name=rows_encrypted,json=rowsEncrypted,proto3" json:"rows_encrypted,omitempty"`
+	// The cluster's stores in the same database that no running node holds; at most 100.
+	Unheld        []*UnheldStore `protobuf:"bytes,5,rep,name=unheld,proto3" json:"unheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +556,84 @@ func (x *StorageStatus) GetRowsEncrypted() uint64 {
 	return 0
 }
 
+func (x *StorageStatus) GetUnheld() []*UnheldStore {
+	if x != nil {
+		return x.Unheld
+	}
+	return nil
+}
+
+// A store in a database whose node is not running. Nobody updates or re-encrypts it.
+type UnheldStore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The pool whose nodes may claim it; empty if its node has a stable name.
+	Pool string `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Ids of the keys that its rows are encrypted with; "plain" stands for rows that are not encrypted.
+	Keys          []string `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	Voter         bool     `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnheldStore) Reset() {
+	*x = UnheldStore{}
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnheldStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnheldStore) ProtoMessage() {}
+
+func (x *UnheldStore) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnheldStore.ProtoReflect.Descriptor instead.
+func (*UnheldStore) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *UnheldStore) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *UnheldStore) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *UnheldStore) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *UnheldStore) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
 // The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
 type PeerLag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -567,7 +647,7 @@ type PeerLag struct {
 
 func (x *PeerLag) Reset() {
 	*x = PeerLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +659,7 @@ func (x *PeerLag) String() string {
 func (*PeerLag) ProtoMessage() {}
 
 func (x *PeerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[6]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +672,7 @@ func (x *PeerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerLag.ProtoReflect.Descriptor instead.
 func (*PeerLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeerLag) GetName() string {
@@ -635,7 +715,7 @@ type MajorityStatus struct {
 
 func (x *MajorityStatus) Reset() {
 	*x = MajorityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +727,7 @@ func (x *MajorityStatus) String() string {
 func (*MajorityStatus) ProtoMessage() {}
 
 func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[7]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +740,7 @@ func (x *MajorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MajorityStatus.ProtoReflect.Descriptor instead.
 func (*MajorityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MajorityStatus) GetList() string {
@@ -720,7 +800,7 @@ type SecurityStatus struct {
 
 func (x *SecurityStatus) Reset() {
 	*x = SecurityStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +812,7 @@ func (x *SecurityStatus) String() string {
 func (*SecurityStatus) ProtoMessage() {}
 
 func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[8]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +825,7 @@ func (x *SecurityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityStatus.ProtoReflect.Descriptor instead.
 func (*SecurityStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SecurityStatus) GetLinksEncrypted() bool {
@@ -789,7 +869,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +881,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[9]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +894,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PeerStatus) GetName() string {
@@ -861,7 +941,7 @@ type SystemStatus struct {
 
 func (x *SystemStatus) Reset() {
 	*x = SystemStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +953,7 @@ func (x *SystemStatus) String() string {
 func (*SystemStatus) ProtoMessage() {}
 
 func (x *SystemStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[10]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +966,7 @@ func (x *SystemStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemStatus.ProtoReflect.Descriptor instead.
 func (*SystemStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SystemStatus) GetSystem() string {
@@ -935,7 +1015,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1027,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[11]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1040,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -987,7 +1067,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1079,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[12]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1092,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMemberResponse) GetSystems() []string {
@@ -1030,7 +1110,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1122,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[13]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1135,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type LeaveResponse struct {
@@ -1066,7 +1146,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1158,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[14]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1171,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 type ExplainRequest struct {
@@ -1106,7 +1186,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1198,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[15]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1211,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExplainRequest) GetKey() *StateKey {
@@ -1173,7 +1253,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1265,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[16]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1278,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExplainResponse) GetKey() *StateKey {
@@ -1295,7 +1375,7 @@ type EntryWriter struct {
 
 func (x *EntryWriter) Reset() {
 	*x = EntryWriter{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1387,7 @@ func (x *EntryWriter) String() string {
 func (*EntryWriter) ProtoMessage() {}
 
 func (x *EntryWriter) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[17]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1400,7 @@ func (x *EntryWriter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryWriter.ProtoReflect.Descriptor instead.
 func (*EntryWriter) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EntryWriter) GetReplicaId() string {
@@ -1389,7 +1469,7 @@ type DotInterval struct {
 
 func (x *DotInterval) Reset() {
 	*x = DotInterval{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1481,7 @@ func (x *DotInterval) String() string {
 func (*DotInterval) ProtoMessage() {}
 
 func (x *DotInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[18]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1494,7 @@ func (x *DotInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DotInterval.ProtoReflect.Descriptor instead.
 func (*DotInterval) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DotInterval) GetFirst() uint64 {
@@ -1443,7 +1523,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1535,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[19]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1548,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChangesRequest) GetKey() *StateKey {
@@ -1498,7 +1578,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1590,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[20]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1603,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangesResponse) GetKey() *StateKey {
@@ -1569,7 +1649,7 @@ type EntryChange struct {
 
 func (x *EntryChange) Reset() {
 	*x = EntryChange{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1661,7 @@ func (x *EntryChange) String() string {
 func (*EntryChange) ProtoMessage() {}
 
 func (x *EntryChange) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[21]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1674,7 @@ func (x *EntryChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
 func (*EntryChange) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EntryChange) GetAtMs() int64 {
@@ -1656,7 +1736,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1748,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[22]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1761,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Revision) GetNumber() uint64 {
@@ -1722,7 +1802,7 @@ type WorkStatus struct {
 
 func (x *WorkStatus) Reset() {
 	*x = WorkStatus{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1814,7 @@ func (x *WorkStatus) String() string {
 func (*WorkStatus) ProtoMessage() {}
 
 func (x *WorkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[23]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1827,7 @@ func (x *WorkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkStatus.ProtoReflect.Descriptor instead.
 func (*WorkStatus) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WorkStatus) GetKind() string {
@@ -1832,7 +1912,7 @@ type SourceLag struct {
 
 func (x *SourceLag) Reset() {
 	*x = SourceLag{}
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1924,7 @@ func (x *SourceLag) String() string {
 func (*SourceLag) ProtoMessage() {}
 
 func (x *SourceLag) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[24]
+	mi := &file_crdtmesh_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +1937,7 @@ func (x *SourceLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceLag.ProtoReflect.Descriptor instead.
 func (*SourceLag) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_crdtmesh_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SourceLag) GetSystem() string {
@@ -1951,12 +2031,18 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\x0fprojection_lags\x18  \x03(\v2\x16.crdtmesh.v1.SourceLagR\x0eprojectionLags\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x88\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xba\x01\n" +
 	"\rStorageStatus\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12&\n" +
 	"\x0frows_to_encrypt\x18\x03 \x01(\x04R\rrowsToEncrypt\x12%\n" +
-	"\x0erows_encrypted\x18\x04 \x01(\x04R\rrowsEncrypted\"E\n" +
+	"\x0erows_encrypted\x18\x04 \x01(\x04R\rrowsEncrypted\x120\n" +
+	"\x06unheld\x18\x05 \x03(\v2\x18.crdtmesh.v1.UnheldStoreR\x06unheld\"_\n" +
+	"\vUnheldStore\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\tR\x04keys\x12\x14\n" +
+	"\x05voter\x18\x04 \x01(\bR\x05voter\"E\n" +
 	"\aPeerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\x04R\x06events\x12\x0e\n" +
@@ -2079,7 +2165,7 @@ func file_crdtmesh_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_cluster_proto_rawDescData
 }
 
-var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_crdtmesh_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*MembersRequest)(nil),       // 0: crdtmesh.v1.MembersRequest
 	(*MembersResponse)(nil),      // 1: crdtmesh.v1.MembersResponse
@@ -2087,75 +2173,77 @@ var file_crdtmesh_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),        // 3: crdtmesh.v1.StatusRequest
 	(*StatusResponse)(nil),       // 4: crdtmesh.v1.StatusResponse
 	(*StorageStatus)(nil),        // 5: crdtmesh.v1.StorageStatus
-	(*PeerLag)(nil),              // 6: crdtmesh.v1.PeerLag
-	(*MajorityStatus)(nil),       // 7: crdtmesh.v1.MajorityStatus
-	(*SecurityStatus)(nil),       // 8: crdtmesh.v1.SecurityStatus
-	(*PeerStatus)(nil),           // 9: crdtmesh.v1.PeerStatus
-	(*SystemStatus)(nil),         // 10: crdtmesh.v1.SystemStatus
-	(*RemoveMemberRequest)(nil),  // 11: crdtmesh.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil), // 12: crdtmesh.v1.RemoveMemberResponse
-	(*LeaveRequest)(nil),         // 13: crdtmesh.v1.LeaveRequest
-	(*LeaveResponse)(nil),        // 14: crdtmesh.v1.LeaveResponse
-	(*ExplainRequest)(nil),       // 15: crdtmesh.v1.ExplainRequest
-	(*ExplainResponse)(nil),      // 16: crdtmesh.v1.ExplainResponse
-	(*EntryWriter)(nil),          // 17: crdtmesh.v1.EntryWriter
-	(*DotInterval)(nil),          // 18: crdtmesh.v1.DotInterval
-	(*ChangesRequest)(nil),       // 19: crdtmesh.v1.ChangesRequest
-	(*ChangesResponse)(nil),      // 20: crdtmesh.v1.ChangesResponse
-	(*EntryChange)(nil),          // 21: crdtmesh.v1.EntryChange
-	(*Revision)(nil),             // 22: crdtmesh.v1.Revision
-	(*WorkStatus)(nil),           // 23: crdtmesh.v1.WorkStatus
-	(*SourceLag)(nil),            // 24: crdtmesh.v1.SourceLag
-	nil,                          // 25: crdtmesh.v1.Member.TagsEntry
-	nil,                          // 26: crdtmesh.v1.StatusResponse.CountersEntry
-	(*StateKey)(nil),             // 27: crdtmesh.v1.StateKey
-	(*Value)(nil),                // 28: crdtmesh.v1.Value
+	(*UnheldStore)(nil),          // 6: crdtmesh.v1.UnheldStore
+	(*PeerLag)(nil),              // 7: crdtmesh.v1.PeerLag
+	(*MajorityStatus)(nil),       // 8: crdtmesh.v1.MajorityStatus
+	(*SecurityStatus)(nil),       // 9: crdtmesh.v1.SecurityStatus
+	(*PeerStatus)(nil),           // 10: crdtmesh.v1.PeerStatus
+	(*SystemStatus)(nil),         // 11: crdtmesh.v1.SystemStatus
+	(*RemoveMemberRequest)(nil),  // 12: crdtmesh.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil), // 13: crdtmesh.v1.RemoveMemberResponse
+	(*LeaveRequest)(nil),         // 14: crdtmesh.v1.LeaveRequest
+	(*LeaveResponse)(nil),        // 15: crdtmesh.v1.LeaveResponse
+	(*ExplainRequest)(nil),       // 16: crdtmesh.v1.ExplainRequest
+	(*ExplainResponse)(nil),      // 17: crdtmesh.v1.ExplainResponse
+	(*EntryWriter)(nil),          // 18: crdtmesh.v1.EntryWriter
+	(*DotInterval)(nil),          // 19: crdtmesh.v1.DotInterval
+	(*ChangesRequest)(nil),       // 20: crdtmesh.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 21: crdtmesh.v1.ChangesResponse
+	(*EntryChange)(nil),          // 22: crdtmesh.v1.EntryChange
+	(*Revision)(nil),             // 23: crdtmesh.v1.Revision
+	(*WorkStatus)(nil),           // 24: crdtmesh.v1.WorkStatus
+	(*SourceLag)(nil),            // 25: crdtmesh.v1.SourceLag
+	nil,                          // 26: crdtmesh.v1.Member.TagsEntry
+	nil,                          // 27: crdtmesh.v1.StatusResponse.CountersEntry
+	(*StateKey)(nil),             // 28: crdtmesh.v1.StateKey
+	(*Value)(nil),                // 29: crdtmesh.v1.Value
 }
 var file_crdtmesh_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: crdtmesh.v1.MembersResponse.members:type_name -> crdtmesh.v1.Member
-	25, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
-	9,  // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
-	10, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
-	26, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
-	8,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
-	6,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
-	7,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
+	26, // 1: crdtmesh.v1.Member.tags:type_name -> crdtmesh.v1.Member.TagsEntry
+	10, // 2: crdtmesh.v1.StatusResponse.peers:type_name -> crdtmesh.v1.PeerStatus
+	11, // 3: crdtmesh.v1.StatusResponse.systems:type_name -> crdtmesh.v1.SystemStatus
+	27, // 4: crdtmesh.v1.StatusResponse.counters:type_name -> crdtmesh.v1.StatusResponse.CountersEntry
+	9,  // 5: crdtmesh.v1.StatusResponse.security:type_name -> crdtmesh.v1.SecurityStatus
+	7,  // 6: crdtmesh.v1.StatusResponse.lags:type_name -> crdtmesh.v1.PeerLag
+	8,  // 7: crdtmesh.v1.StatusResponse.majority:type_name -> crdtmesh.v1.MajorityStatus
 	5,  // 8: crdtmesh.v1.StatusResponse.storage:type_name -> crdtmesh.v1.StorageStatus
-	23, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
-	24, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
-	24, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
-	27, // 12: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
-	27, // 13: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
-	28, // 14: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
-	17, // 15: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
-	16, // 16: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
-	18, // 17: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
-	18, // 18: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
-	18, // 19: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
-	27, // 20: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
-	27, // 21: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
-	21, // 22: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
-	22, // 23: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
-	28, // 24: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
-	28, // 25: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
-	28, // 26: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
-	0,  // 27: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
-	3,  // 28: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
-	11, // 29: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
-	15, // 30: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
-	19, // 31: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
-	13, // 32: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
-	1,  // 33: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
-	4,  // 34: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
-	12, // 35: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
-	16, // 36: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
-	20, // 37: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
-	14, // 38: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
-	33, // [33:39] is the sub-list for method output_type
-	27, // [27:33] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	24, // 9: crdtmesh.v1.StatusResponse.work:type_name -> crdtmesh.v1.WorkStatus
+	25, // 10: crdtmesh.v1.StatusResponse.consumer_lags:type_name -> crdtmesh.v1.SourceLag
+	25, // 11: crdtmesh.v1.StatusResponse.projection_lags:type_name -> crdtmesh.v1.SourceLag
+	6,  // 12: crdtmesh.v1.StorageStatus.unheld:type_name -> crdtmesh.v1.UnheldStore
+	28, // 13: crdtmesh.v1.ExplainRequest.key:type_name -> crdtmesh.v1.StateKey
+	28, // 14: crdtmesh.v1.ExplainResponse.key:type_name -> crdtmesh.v1.StateKey
+	29, // 15: crdtmesh.v1.ExplainResponse.value:type_name -> crdtmesh.v1.Value
+	18, // 16: crdtmesh.v1.ExplainResponse.writers:type_name -> crdtmesh.v1.EntryWriter
+	17, // 17: crdtmesh.v1.ExplainResponse.peer:type_name -> crdtmesh.v1.ExplainResponse
+	19, // 18: crdtmesh.v1.EntryWriter.live:type_name -> crdtmesh.v1.DotInterval
+	19, // 19: crdtmesh.v1.EntryWriter.applied:type_name -> crdtmesh.v1.DotInterval
+	19, // 20: crdtmesh.v1.EntryWriter.known:type_name -> crdtmesh.v1.DotInterval
+	28, // 21: crdtmesh.v1.ChangesRequest.key:type_name -> crdtmesh.v1.StateKey
+	28, // 22: crdtmesh.v1.ChangesResponse.key:type_name -> crdtmesh.v1.StateKey
+	22, // 23: crdtmesh.v1.ChangesResponse.changes:type_name -> crdtmesh.v1.EntryChange
+	23, // 24: crdtmesh.v1.ChangesResponse.revisions:type_name -> crdtmesh.v1.Revision
+	29, // 25: crdtmesh.v1.EntryChange.before:type_name -> crdtmesh.v1.Value
+	29, // 26: crdtmesh.v1.EntryChange.after:type_name -> crdtmesh.v1.Value
+	29, // 27: crdtmesh.v1.Revision.value:type_name -> crdtmesh.v1.Value
+	0,  // 28: crdtmesh.v1.Cluster.Members:input_type -> crdtmesh.v1.MembersRequest
+	3,  // 29: crdtmesh.v1.Cluster.Status:input_type -> crdtmesh.v1.StatusRequest
+	12, // 30: crdtmesh.v1.Cluster.RemoveMember:input_type -> crdtmesh.v1.RemoveMemberRequest
+	16, // 31: crdtmesh.v1.Cluster.Explain:input_type -> crdtmesh.v1.ExplainRequest
+	20, // 32: crdtmesh.v1.Cluster.Changes:input_type -> crdtmesh.v1.ChangesRequest
+	14, // 33: crdtmesh.v1.Cluster.Leave:input_type -> crdtmesh.v1.LeaveRequest
+	1,  // 34: crdtmesh.v1.Cluster.Members:output_type -> crdtmesh.v1.MembersResponse
+	4,  // 35: crdtmesh.v1.Cluster.Status:output_type -> crdtmesh.v1.StatusResponse
+	13, // 36: crdtmesh.v1.Cluster.RemoveMember:output_type -> crdtmesh.v1.RemoveMemberResponse
+	17, // 37: crdtmesh.v1.Cluster.Explain:output_type -> crdtmesh.v1.ExplainResponse
+	21, // 38: crdtmesh.v1.Cluster.Changes:output_type -> crdtmesh.v1.ChangesResponse
+	15, // 39: crdtmesh.v1.Cluster.Leave:output_type -> crdtmesh.v1.LeaveResponse
+	34, // [34:40] is the sub-list for method output_type
+	28, // [28:34] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_cluster_proto_init() }
@@ -2171,7 +2259,7 @@ func file_crdtmesh_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_cluster_proto_rawDesc), len(file_crdtmesh_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

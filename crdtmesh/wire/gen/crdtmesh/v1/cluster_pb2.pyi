@@ -109,16 +109,30 @@ class StatusResponse(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cluster: _Optional[str] = ..., version: _Optional[str] = ..., start_id: _Optional[str] = ..., uptime_s: _Optional[float] = ..., state: _Optional[str] = ..., listeners: _Optional[_Iterable[str]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., systems: _Optional[_Iterable[_Union[SystemStatus, _Mapping]]] = ..., hosts: _Optional[int] = ..., calls: _Optional[int] = ..., calls_failed: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., counters: _Optional[_Mapping[str, int]] = ..., security: _Optional[_Union[SecurityStatus, _Mapping]] = ..., lags: _Optional[_Iterable[_Union[PeerLag, _Mapping]]] = ..., majority: _Optional[_Union[MajorityStatus, _Mapping]] = ..., compiled: _Optional[bool] = ..., storage: _Optional[_Union[StorageStatus, _Mapping]] = ..., work: _Optional[_Iterable[_Union[WorkStatus, _Mapping]]] = ..., consumer_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ..., projection_lags: _Optional[_Iterable[_Union[SourceLag, _Mapping]]] = ...) -> None: ...
 
 class StorageStatus(_message.Message):
-    __slots__ = ("store", "keys", "rows_to_encrypt", "rows_encrypted")
+    __slots__ = ("store", "keys", "rows_to_encrypt", "rows_encrypted", "unheld")
     STORE_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     ROWS_TO_ENCRYPT_FIELD_NUMBER: _ClassVar[int]
     ROWS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    UNHELD_FIELD_NUMBER: _ClassVar[int]
     store: str
     keys: _containers.RepeatedScalarFieldContainer[str]
     rows_to_encrypt: int
     rows_encrypted: int
-    def __init__(self, store: _Optional[str] = ..., keys: _Optional[_Iterable[str]] = ..., rows_to_encrypt: _Optional[int] = ..., rows_encrypted: _Optional[int] = ...) -> None: ...
+    unheld: _containers.RepeatedCompositeFieldContainer[UnheldStore]
+    def __init__(self, store: _Optional[str] = ..., keys: _Optional[_Iterable[str]] = ..., rows_to_encrypt: _Optional[int] = ..., rows_encrypted: _Optional[int] = ..., unheld: _Optional[_Iterable[_Union[UnheldStore, _Mapping]]] = ...) -> None: ...
+
+class UnheldStore(_message.Message):
+    __slots__ = ("node", "pool", "keys", "voter")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    POOL_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    VOTER_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    pool: str
+    keys: _containers.RepeatedScalarFieldContainer[str]
+    voter: bool
+    def __init__(self, node: _Optional[str] = ..., pool: _Optional[str] = ..., keys: _Optional[_Iterable[str]] = ..., voter: _Optional[bool] = ...) -> None: ...
 
 class PeerLag(_message.Message):
     __slots__ = ("name", "events", "ms")

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIl0KDVN0b3JhZ2VTdGF0dXMSDQoFc3RvcmUYASABKAkSDAoEa2V5cxgCIAMoCRIXCg9yb3dzX3RvX2VuY3J5cHQYAyABKAQSFgoOcm93c19lbmNyeXB0ZWQYBCABKAQiMwoHUGVlckxhZxIMCgRuYW1lGAEgASgJEg4KBmV2ZW50cxgCIAEoBBIKCgJtcxgDIAEoBCJ7Cg5NYWpvcml0eVN0YXR1cxIMCgRsaXN0GAEgASgJEg4KBnZvdGVycxgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEhMKC21heV9iZV9hd2F5GAQgASgNEg0KBXZvdGVzGAUgASgIEhYKDmV4cGVjdGVkX25vZGVzGAYgASgNInQKDlNlY3VyaXR5U3RhdHVzEhcKD2xpbmtzX2VuY3J5cHRlZBgBIAEoCBIYChBnb3NzaXBfZW5jcnlwdGVkGAIgASgIEhMKC2NlcnRpZmljYXRlGAMgASgJEhoKEmNlcnRpZmljYXRlX2VuZHNfcxgEIAEoAyJXCgpQZWVyU3RhdHVzEgwKBG5hbWUYASABKAkSDgoGbGlua2VkGAIgASgIEhUKDWF3YWl0c19yZXBhaXIYAyABKAgSFAoMcXVldWVkX2J5dGVzGAQgASgEIl8KDFN5c3RlbVN0YXR1cxIOCgZzeXN0ZW0YASABKAkSDwoHZW50cmllcxgCIAEoBBIOCgZldmVudHMYAyABKAQSDgoGZGlnZXN0GAQgASgJEg4KBnZvdGVycxgFIAMoCSIyChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgiJwoUUmVtb3ZlTWVtYmVyUmVzcG9uc2USDwoHc3lzdGVtcxgBIAMoCSIOCgxMZWF2ZVJlcXVlc3QiDwoNTGVhdmVSZXNwb25zZSJCCg5FeHBsYWluUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIMCgRwZWVyGAIgASgJIpUCCg9FeHBsYWluUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFc2hhcmQYAiABKA0SDQoFZm91bmQYAyABKAgSDwoHdmVyc2lvbhgEIAEoBBIhCgV2YWx1ZRgFIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCnNpemVfYnl0ZXMYBiABKAQSEwoLZmluZ2VycHJpbnQYByABKAkSKQoHd3JpdGVycxgIIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5V3JpdGVyEgwKBG5vZGUYCSABKAkSKgoEcGVlchgKIAEoCzIcLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXNwb25zZSLaAQoLRW50cnlXcml0ZXISEgoKcmVwbGljYV9pZBgBIAEoCRIMCgRub2RlGAIgASgJEiYKBGxpdmUYAyADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBISCgpsaXZlX2NvdW50GAQgASgEEgwKBGxhc3QYBSABKAQSKQoHYXBwbGllZBgGIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEicKBWtub3duGAcgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSCwoDbG93GAggASgEIioKC0RvdEludGVydmFsEg0KBWZpcnN0GAEgASgEEgwKBGxhc3QYAiABKAQiQwoOQ2hhbmdlc1JlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDQoFbGltaXQYAiABKA0iigEKD0NoYW5nZXNSZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRIpCgdjaGFuZ2VzGAIgAygLMhguY3JkdG1lc2gudjEuRW50cnlDaGFuZ2USKAoJcmV2aXNpb25zGAMgAygLMhUuY3JkdG1lc2gudjEuUmV2aXNpb24ipgEKC0VudHJ5Q2hhbmdlEg0KBWF0X21zGAEgASgDEg0KBW5vZGVzGAIgAygJEiIKBmJlZm9yZRgDIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEiEKBWFmdGVyGAQgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKaXNfdW5rbm93bhgFIAEoCBIOCgZhY3Rpb24YBiABKAkSDgoGY2FsbGVyGAcgASgJIj0KCFJldmlzaW9uEg4KBm51bWJlchgBIAEoBBIhCgV2YWx1ZRgCIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlIpwBCgpXb3JrU3RhdHVzEgwKBGtpbmQYASABKAkSDgoGc3lzdGVtGAIgASgJEg0KBWFjdG9yGAMgASgJEg4KBmFjdGlvbhgEIAEoCRIPCgd3YWl0aW5nGAUgASgEEg8KB2RlbGF5ZWQYBiABKAQSDwoHcnVubmluZxgHIAEoBBIMCgRkZWFkGAggASgEEhAKCG9sZGVzdF9zGAkgASgBIm4KCVNvdXJjZUxhZxIOCgZzeXN0ZW0YASABKAkSDQoFYWN0b3IYAiABKAkSDgoGc291cmNlGAMgASgJEg8KB3BlbmRpbmcYBCABKAQSEAoIb2xkZXN0X3MYBSABKAESDwoHcHJvYmxlbRgGIAEoCTKzAwoHQ2x1c3RlchJECgdNZW1iZXJzEhsuY3JkdG1lc2gudjEuTWVtYmVyc1JlcXVlc3QaHC5jcmR0bWVzaC52MS5NZW1iZXJzUmVzcG9uc2USQQoGU3RhdHVzEhouY3JkdG1lc2gudjEuU3RhdHVzUmVxdWVzdBobLmNyZHRtZXNoLnYxLlN0YXR1c1Jlc3BvbnNlElMKDFJlbW92ZU1lbWJlchIgLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIS5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQiewoOTWFqb3JpdHlTdGF0dXMSDAoEbGlzdBgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSDwoHbWlzc2luZxgDIAMoCRITCgttYXlfYmVfYXdheRgEIAEoDRINCgV2b3RlcxgFIAEoCBIWCg5leHBlY3RlZF9ub2RlcxgGIAEoDSJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiDgoMTGVhdmVSZXF1ZXN0Ig8KDUxlYXZlUmVzcG9uc2UiQgoORXhwbGFpblJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDAoEcGVlchgCIAEoCSKVAgoPRXhwbGFpblJlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBXNoYXJkGAIgASgNEg0KBWZvdW5kGAMgASgIEg8KB3ZlcnNpb24YBCABKAQSIQoFdmFsdWUYBSABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgpzaXplX2J5dGVzGAYgASgEEhMKC2ZpbmdlcnByaW50GAcgASgJEikKB3dyaXRlcnMYCCADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVdyaXRlchIMCgRub2RlGAkgASgJEioKBHBlZXIYCiABKAsyHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2Ui2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSKcAQoKV29ya1N0YXR1cxIMCgRraW5kGAEgASgJEg4KBnN5c3RlbRgCIAEoCRINCgVhY3RvchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDwoHd2FpdGluZxgFIAEoBBIPCgdkZWxheWVkGAYgASgEEg8KB3J1bm5pbmcYByABKAQSDAoEZGVhZBgIIAEoBBIQCghvbGRlc3RfcxgJIAEoASJuCglTb3VyY2VMYWcSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBnNvdXJjZRgDIAEoCRIPCgdwZW5kaW5nGAQgASgEEhAKCG9sZGVzdF9zGAUgASgBEg8KB3Byb2JsZW0YBiABKAkyswMKB0NsdXN0ZXISRAoHTWVtYmVycxIbLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuTWVtYmVyc1Jlc3BvbnNlEkEKBlN0YXR1cxIaLmNyZHRtZXNoLnYxLlN0YXR1c1JlcXVlc3QaGy5jcmR0bWVzaC52MS5TdGF0dXNSZXNwb25zZRJTCgxSZW1vdmVNZW1iZXISIC5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiEuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2USRAoHRXhwbGFpbhIbLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXF1ZXN0GhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEkQKB0NoYW5nZXMSGy5jcmR0bWVzaC52MS5DaGFuZ2VzUmVxdWVzdBocLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXNwb25zZRI+CgVMZWF2ZRIZLmNyZHRtZXNoLnYxLkxlYXZlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLkxlYXZlUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -302,6 +302,13 @@ export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
    * @generated from field: uint64 rows_encrypted = 4;
    */
   rowsEncrypted: bigint;
+
+  /**
+   * The cluster's stores in the same database that no running node holds; at most 100.
+   *
+   * @generated from field: repeated crdtmesh.v1.UnheldStore unheld = 5;
+   */
+  unheld: UnheldStore[];
 };
 
 /**
@@ -310,6 +317,44 @@ export type StorageStatus = Message<"crdtmesh.v1.StorageStatus"> & {
  */
 export const StorageStatusSchema: GenMessage<StorageStatus> = /*@__PURE__*/
   messageDesc(file_crdtmesh_v1_cluster, 5);
+
+/**
+ * A store in a database whose node is not running. Nobody updates or re-encrypts it.
+ *
+ * @generated from message crdtmesh.v1.UnheldStore
+ */
+export type UnheldStore = Message<"crdtmesh.v1.UnheldStore"> & {
+  /**
+   * @generated from field: string node = 1;
+   */
+  node: string;
+
+  /**
+   * The pool whose nodes may claim it; empty if its node has a stable name.
+   *
+   * @generated from field: string pool = 2;
+   */
+  pool: string;
+
+  /**
+   * Ids of the keys that its rows are encrypted with; "plain" stands for rows that are not encrypted.
+   *
+   * @generated from field: repeated string keys = 3;
+   */
+  keys: string[];
+
+  /**
+   * @generated from field: bool voter = 4;
+   */
+  voter: boolean;
+};
+
+/**
+ * Describes the message crdtmesh.v1.UnheldStore.
+ * Use `create(UnheldStoreSchema)` to create a new message.
+ */
+export const UnheldStoreSchema: GenMessage<UnheldStore> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 6);
 
 /**
  * The replication events that this node has applied and a peer lacks. For an unreachable peer, these are lower bounds.
@@ -340,7 +385,7 @@ export type PeerLag = Message<"crdtmesh.v1.PeerLag"> & {
  * Use `create(PeerLagSchema)` to create a new message.
  */
 export const PeerLagSchema: GenMessage<PeerLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 6);
+  messageDesc(file_crdtmesh_v1_cluster, 7);
 
 /**
  * The nodes that count in majorities.
@@ -392,7 +437,7 @@ export type MajorityStatus = Message<"crdtmesh.v1.MajorityStatus"> & {
  * Use `create(MajorityStatusSchema)` to create a new message.
  */
 export const MajorityStatusSchema: GenMessage<MajorityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 7);
+  messageDesc(file_crdtmesh_v1_cluster, 8);
 
 /**
  * @generated from message crdtmesh.v1.SecurityStatus
@@ -430,7 +475,7 @@ export type SecurityStatus = Message<"crdtmesh.v1.SecurityStatus"> & {
  * Use `create(SecurityStatusSchema)` to create a new message.
  */
 export const SecurityStatusSchema: GenMessage<SecurityStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 8);
+  messageDesc(file_crdtmesh_v1_cluster, 9);
 
 /**
  * @generated from message crdtmesh.v1.PeerStatus
@@ -464,7 +509,7 @@ export type PeerStatus = Message<"crdtmesh.v1.PeerStatus"> & {
  * Use `create(PeerStatusSchema)` to create a new message.
  */
 export const PeerStatusSchema: GenMessage<PeerStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 9);
+  messageDesc(file_crdtmesh_v1_cluster, 10);
 
 /**
  * @generated from message crdtmesh.v1.SystemStatus
@@ -507,7 +552,7 @@ export type SystemStatus = Message<"crdtmesh.v1.SystemStatus"> & {
  * Use `create(SystemStatusSchema)` to create a new message.
  */
 export const SystemStatusSchema: GenMessage<SystemStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 10);
+  messageDesc(file_crdtmesh_v1_cluster, 11);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberRequest
@@ -531,7 +576,7 @@ export type RemoveMemberRequest = Message<"crdtmesh.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 11);
+  messageDesc(file_crdtmesh_v1_cluster, 12);
 
 /**
  * @generated from message crdtmesh.v1.RemoveMemberResponse
@@ -550,7 +595,7 @@ export type RemoveMemberResponse = Message<"crdtmesh.v1.RemoveMemberResponse"> &
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 12);
+  messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
  * @generated from message crdtmesh.v1.LeaveRequest
@@ -563,7 +608,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 13);
+  messageDesc(file_crdtmesh_v1_cluster, 14);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -576,7 +621,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 15);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -602,7 +647,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -678,7 +723,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -746,7 +791,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -768,7 +813,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -794,7 +839,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -825,7 +870,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -885,7 +930,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -907,7 +952,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * The durable work of one kind for one action.
@@ -978,7 +1023,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1030,7 +1075,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
