@@ -2,6 +2,7 @@
 
 - Most values travel as JSON text in Spawn's `JSONType`. A dataclass becomes an object of its fields, a live state its
   plain value, an enum member its value, and a date, time, UUID or decimal a string.
+- Facts about Pydantic models that JSON does not show follow the text, in a field that others skip (`model_notes`).
 - `bytes` travel as `google.protobuf.BytesValue`, and a protobuf message as itself.
 - None is no payload at all (an empty type URL), and `NULL` is JSON's null.
 
@@ -25,6 +26,8 @@ from json.decoder import scanstring  # type: ignore[attr-defined]  # undocumente
 from json.encoder import c_make_encoder, encode_basestring  # type: ignore[attr-defined]  # likewise
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from crdtmesh.wire.model_notes import is_model, notes_on
+
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
@@ -39,6 +42,10 @@ BYTES_TYPE_URL: Final = "type.googleapis.com/google.protobuf.BytesValue"
 _BINARY: Final = (bytes, bytearray, memoryview)
 
 _TAG_LENGTH_DELIMITED_1: Final = 0x0A  # field 1, the only field of both wrappers
+_NOTES_FIELD: Final = 13
+
+# Counts the Pydantic models that were encoded, so that only a value which has one is searched for notes.
+_models_encoded: Final = [0]
 
 
 class _Null:
@@ -90,11 +97,38 @@ def encode(value: Any) -> tuple[str, bytes]:
         return BYTES_TYPE_URL, wrap(bytes(value))
     if (descriptor := getattr(kind, "DESCRIPTOR", None)) is not None and hasattr(value, "SerializeToString"):
         return f"type.googleapis.com/{descriptor.full_name}", value.SerializeToString()
-    return encode_object(value)
+    models_before = _models_encoded[0]
+    type_url, payload = encode_object(value)
+    if _models_encoded[0] != models_before and (notes := notes_on(value)):
+        payload += field(_NOTES_FIELD, _encode_json(notes).encode())
+    return type_url, payload
+
+
+def notes_in(type_url: str, payload: bytes) -> Any:
+    """Returns the `model_notes` that `encode` has added to a payload, or None if it has none that can be read."""
+    _, text_end = _field_span(payload, 0)
+    if text_end >= len(payload) or payload[text_end] >> 3 != _NOTES_FIELD or not is_json(type_url):
+        return None
+    start, end = _field_span(payload, text_end)
+    try:
+        return json.loads(payload[start:end])
+    except (ValueError, RecursionError):
+        return None
+
+
+def _field_span(data: bytes, offset: int) -> tuple[int, int]:
+    """Returns the start and end of the content of the length-delimited field whose one-byte tag is at `offset`."""
+    size = 0
+    for index, byte in enumerate(data[offset + 1 : offset + 6]):
+        size |= (byte & 0x7F) << 7 * index
+        if byte < 0x80:
+            start = offset + index + 2
+            return start, start + size
+    return len(data), len(data)
 
 
 def encode_object(value: Any) -> tuple[str, bytes]:
-    """Like `encode`, for a value that is known to travel as JSON, such as a dict or a dataclass.
+    """Like `encode`, for a value that is known to travel as JSON, such as a dict or a dataclass. Adds no notes.
 
     Raises:
         PayloadError: the value, or something in it, cannot be represented as JSON.
@@ -242,13 +276,9 @@ def _is_a(value: Any, module: str, name: str) -> bool:
     return loaded is not None and isinstance(value, getattr(loaded, name))
 
 
-def is_model(kind: Any) -> bool:
-    """Whether a class is a model of Pydantic 2."""
-    return isinstance(kind, type) and hasattr(kind, "model_validate_json") and hasattr(kind, "model_fields")
-
-
 def _model_parts(model: Any) -> Any:
     kind: Any = type(model)
+    _models_encoded[0] += 1
     uses_aliases, has_secrets = _model_traits(kind)
     parts = model.model_dump(mode="json", by_alias=uses_aliases, round_trip=True)
     if has_secrets and "'**********'" in repr(parts):

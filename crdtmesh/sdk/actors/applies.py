@@ -18,6 +18,7 @@ from crdtmesh.sdk.actors.opaque import OpaqueType, StateUnreadable
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
 from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import apply_notes
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -75,19 +76,13 @@ class Applier(NamedTuple):
             UpcastFailed: the upcaster raised.
         """
         try:
-            return self.reader.read(event.name, payloads.decode(event.type_url, event.payload))
+            read = self.reader.read(event.name, payloads.decode(event.type_url, event.payload))
         except (Mismatch, payloads.PayloadError) as error:
             raise StateUnreadable(
                 f"an event doesn't fit {self.kind.name}: {error}; convert it with @evolves(upcast=...)"
             ) from None
-
-    def read(self, type_url: str, payload: bytes) -> Any:
-        """Decodes an event that was encoded by the current version of its class.
-
-        Raises:
-            StateUnreadable: the bytes do not fit the class.
-        """
-        return self.kind.decode(type_url, payload, "an event")
+        apply_notes(payloads.notes_in(event.type_url, event.payload), read, allows_base=True)
+        return read
 
     def apply(self, user: object, state: Any, event: Any) -> Any:
         """Applies an event and returns the new state."""
@@ -116,7 +111,7 @@ def appliers_of(actor_class: type) -> Appliers:
             event = _event_of(method)
         except DefinitionError as error:
             raise DefinitionError(f"{actor_class.__name__}: @applies {attribute!r}: {error}") from None
-        applier = Applier(OpaqueType(event), method, EventReader(event))
+        applier = Applier(OpaqueType(event, is_event=True), method, EventReader(event))
         for name in applier.reader.names:
             if name in found:
                 raise DefinitionError(f"{actor_class.__name__}: two methods apply {name}; keep one of them")
@@ -234,10 +229,10 @@ class Journal:
         type_url, payload = applier.kind.encode(event)
         if self.folded is UNFOLDED:
             self.folded = self._spare()
-        read = applier.read(type_url, payload)
+        read = applier.kind.copy(type_url, payload, event)
         self.folded = applier.apply(self._user, self.folded, read)
         # The handler's state and the private copy must not share mutable objects, and the method may have stored the
         # event itself in the state. The event is therefore decoded a second time, unless it is immutable.
-        after = applier.apply(self._user, state, read if _is_immutable(read) else applier.read(type_url, payload))
+        after = applier.apply(self._user, state, read if _is_immutable(read) else applier.kind.copy(type_url, payload))
         self.emitted.append(Emitted(name, type_url, payload))
         return after

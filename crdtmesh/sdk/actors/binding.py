@@ -14,15 +14,18 @@ from __future__ import annotations
 
 import difflib
 import inspect
-import types
 import typing
 from collections.abc import AsyncIterable, AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record, takes_objects
+from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record, takes_objects
 from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
+from crdtmesh.sdk.actors.mismatch import Invalid
+from crdtmesh.sdk.actors.type_hints import bare, members_of
 from crdtmesh.sdk.errors import DefinitionError
+from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import SubclassLost, apply_notes
 
 MISSING: Final = inspect.Parameter.empty
 """Marks a call without a payload, or a parameter without a default."""
@@ -33,6 +36,16 @@ _PLAIN: Final = (str, int, float, bool, bytes, list, dict)
 
 class BindingError(ValueError):
     """A payload doesn't fit an action's parameters; the handler was not called."""
+
+
+class ArgumentUnreadable(BindingError):
+    """A payload has other fields or types than the action declares. Another release may be able to read it."""
+
+
+def binding_error(place: str, mismatch: Mismatch) -> BindingError:
+    """Returns the error for a value that failed its check."""
+    kind = BindingError if isinstance(mismatch, Invalid) else ArgumentUnreadable
+    return kind(f"{place}: {mismatch}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,16 +59,18 @@ class Parameter:
     takes_objects: bool
     is_stream: bool = False
     is_record: bool = False
+    annotation: Any = Any
 
 
 class Signature:
     """The parameters of one action, and how to fill them from a payload."""
 
-    __slots__ = ("_by_name", "_defaults", "_rest", "_sole", "action", "parameters")
+    __slots__ = ("_by_name", "_defaults", "_queued", "_rest", "_sole", "action", "parameters")
 
     def __init__(self, action: str, parameters: tuple[Parameter, ...]) -> None:
         self.action = action
         self.parameters = parameters
+        self._queued: Signature | None = None
         self._by_name = {parameter.name: parameter for parameter in parameters}
         self._sole = parameters[0] if len(parameters) == 1 else None
         rest = tuple(parameter.default for parameter in parameters[1:])
@@ -83,7 +98,7 @@ class Signature:
         if len(declared) < 2 or any(parameter.kind not in positional for parameter in declared[:2]):
             raise DefinitionError(f"action {action!r}: expected a method with (self, ctx, ...), got {_show(declared)}")
         hints = _hints(function, action)
-        context = hints.get(declared[1].name)
+        context = bare(hints.get(declared[1].name))
         if (typing.get_origin(context) or context) in _PLAIN:
             words = f"action {action!r}: expected a method with (self, ctx, ...), got {_show(declared)}"
             raise DefinitionError(f"{words}; the first parameter after self is the context")
@@ -91,6 +106,34 @@ class Signature:
         if len(parameters) > 1 and any(parameter.is_stream for parameter in parameters):
             raise DefinitionError(f"action {action!r}: a stream of requests is its only parameter")
         return cls(action, parameters)
+
+    def read(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
+        """Decodes a payload and returns its arguments, as `bind` does. See `Purpose` for the effect of `is_queued`.
+
+        Raises:
+            PayloadError: the payload is malformed.
+            BindingError: it doesn't fit the parameters.
+        """
+        if payloads.is_nothing(type_url):
+            return self.bind()
+        value = payloads.decode(type_url, payload)
+        if type(value) not in (dict, list):
+            return self.bind(value)
+        signature = self._for_queued_work() if is_queued else self
+        arguments = signature.bind(value)
+        if (notes := payloads.notes_in(type_url, payload)) is not None:
+            named = dict(zip(self._by_name, arguments, strict=True))
+            try:
+                apply_notes(notes, arguments[0] if signature._is_one_argument(value) else named)
+            except SubclassLost as error:
+                raise ArgumentUnreadable(f"{self.action}: {error}") from None
+        return arguments
+
+    def _for_queued_work(self) -> Signature:
+        if self._queued is None:
+            strict = [replace(each, check=check_for(each.annotation, Purpose.QUEUED)) for each in self.parameters]
+            self._queued = Signature(self.action, tuple(strict))
+        return self._queued
 
     def bind(self, value: Any = MISSING) -> tuple[Any, ...]:
         """Returns the arguments of one call in parameter order, with defaults filled in.
@@ -105,21 +148,23 @@ class Signature:
             if self._defaults is None:
                 raise self._missing(())
             return self._defaults
-        sole = self._sole
         if not self.parameters and (value is None or _is_empty(value)):
             return ()  # for an action without parameters, null is the same as no payload
-        if sole is not None and (sole.takes_objects or type(value) is not dict):
-            return (self._checked(sole, value),)
-        if self._rest is not None and self._is_first_argument(value):
-            return (self._checked(self.parameters[0], value), *self._rest)
+        if self._is_one_argument(value):
+            return (self._checked(self.parameters[0], value), *(self._rest or ()))
         if type(value) is not dict:
             if not self.parameters:
-                raise BindingError(f"{self.action}: no argument expected, got {type(value).__name__}")
+                raise ArgumentUnreadable(f"{self.action}: no argument expected, got {type(value).__name__}")
             names = ", ".join(self._by_name)
-            raise BindingError(
+            raise ArgumentUnreadable(
                 f"{self.action}: expected a JSON object with the arguments ({names}), got {type(value).__name__}"
             )
         return self._bind_object(value)
+
+    def _is_one_argument(self, value: Any) -> bool:
+        if self._sole is not None:
+            return self._sole.takes_objects or type(value) is not dict
+        return self._rest is not None and self._is_first_argument(value)
 
     def _is_first_argument(self, value: Any) -> bool:
         """Returns True if a payload is the value of the first parameter, and False if it holds keyword arguments.
@@ -142,7 +187,7 @@ class Signature:
             if name not in self._by_name:
                 close = difflib.get_close_matches(name, self._by_name, n=1)
                 hint = f"did you mean {close[0]!r}?" if close else f"known: {', '.join(self._by_name) or 'none'}"
-                raise BindingError(f"{self.action}: unknown argument {name!r:.64}; {hint}")
+                raise ArgumentUnreadable(f"{self.action}: unknown argument {name!r:.64}; {hint}")
         arguments = []
         for parameter in self.parameters:
             if parameter.name in value:
@@ -157,11 +202,11 @@ class Signature:
         try:
             return parameter.check(value)
         except Mismatch as mismatch:
-            raise BindingError(f"{self.action}: argument {parameter.name!r}: {mismatch}") from None
+            raise binding_error(f"{self.action}: argument {parameter.name!r}", mismatch) from None
 
     def _missing(self, given: tuple[str, ...]) -> BindingError:
         names = [item.name for item in self.parameters if item.default is MISSING and item.name not in given]
-        return BindingError(f"{self.action}: missing argument {', '.join(map(repr, names))}")
+        return ArgumentUnreadable(f"{self.action}: missing argument {', '.join(map(repr, names))}")
 
 
 def _fits(parameter: Parameter, value: Any) -> bool:
@@ -183,14 +228,13 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
     if declared.kind in (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD):
         raise DefinitionError(f"action {action!r}: expected named parameters, got {declared}")
     annotation = hints.get(declared.name, Any)
-    is_stream = (typing.get_origin(annotation) or annotation) in (AsyncIterable, AsyncIterator)
+    is_stream = (typing.get_origin(bare(annotation)) or annotation) in (AsyncIterable, AsyncIterator)
     if is_stream:
-        annotation = (*typing.get_args(annotation), Any)[0]
+        annotation = (*typing.get_args(bare(annotation)), Any)[0]
     try:
         check = check_for(annotation)
     except DefinitionError as error:
         raise DefinitionError(f"action {action!r}: parameter {declared.name!r}: {error}") from None
-    is_union = typing.get_origin(annotation) in (typing.Union, types.UnionType)
     return Parameter(
         name=declared.name,
         check=check,
@@ -198,13 +242,14 @@ def _parameter(declared: inspect.Parameter, hints: dict[str, Any], action: str) 
         is_keyword_only=declared.kind is inspect.Parameter.KEYWORD_ONLY,
         takes_objects=takes_objects(annotation),
         is_stream=is_stream,
-        is_record=any(map(is_record, typing.get_args(annotation) if is_union else (annotation,))),
+        is_record=any(map(is_record, members_of([annotation]))),
+        annotation=annotation,
     )
 
 
 def _hints(function: Callable[..., Any], action: str) -> dict[str, Any]:
     try:
-        return hints_of(function)
+        return hints_of(function, include_extras=True)
     except NameError as error:
         raise DefinitionError(f"action {action!r}: an annotation names something unknown: {error}") from None
 

@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for
+from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import apply_notes
 
 
 def with_terms(
@@ -33,12 +34,12 @@ def with_terms(
 
 
 def _result_check(kind: Any) -> Check:
-    return _class_check(kind) if isinstance(kind, type) else check_for(kind, is_result=True)
+    return _class_check(kind) if isinstance(kind, type) else check_for(kind, Purpose.RESULT)
 
 
 @functools.lru_cache(1_024)  # unions are not cached: `A | B` equals `B | A`, but their checks may differ
 def _class_check(kind: Any) -> Check:
-    return check_for(kind, is_result=True)
+    return check_for(kind, Purpose.RESULT)
 
 
 def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *, may_repeat: bool = False) -> AnswerT:
@@ -54,4 +55,6 @@ def answer_as(type_url: str, payload: bytes, kind: type[AnswerT], action: str, *
         answer: AnswerT = value if kind is Any else _result_check(kind)(value)
     except (Mismatch, payloads.PayloadError) as problem:
         raise payloads.UnreadableAnswer(f"{action}: the answer: {problem}") from None
+    if kind is not Any:
+        apply_notes(payloads.notes_in(type_url, payload), answer, allows_base=True)
     return answer

@@ -2,7 +2,7 @@
 
 Decides which annotations an action's parameters may have, and which values fit them: `str`, `bool`, `int` (a bool is
 not an int), `float` (takes an int, because JSON does not tell 1 from 1.0), `bytes`, `None`, `list[X]`, `dict[K, X]`,
-`Literal[...]`, a dataclass or TypedDict of these (from a JSON object; unknown fields are refused), unions of these, a
+`Literal[...]`, a dataclass or TypedDict of these (from a JSON object), a Pydantic model, unions of these, a
 protobuf message class (also from its JSON), the types of `conversions`, and `Any`. Any other annotation is refused when
 the action is declared, so that no annotation goes unchecked.
 """
@@ -10,60 +10,100 @@ the action is declared, so that no annotation goes unchecked.
 from __future__ import annotations
 
 import dataclasses
-import datetime as dt
-import decimal
 import enum
-import types
 import typing
-from typing import Any, Final, Literal, NamedTuple, Union
+from typing import Any, Final, Literal, NamedTuple
 
-from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for, is_typed_dict
-from crdtmesh.sdk.actors.mismatch import Check, Mismatch
+from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, conversion_for
+from crdtmesh.sdk.actors.mismatch import Check, Invalid, Mismatch
 from crdtmesh.sdk.actors.mismatch import mismatch as _mismatch
+from crdtmesh.sdk.actors.models import constrained, model_check
+from crdtmesh.sdk.actors.type_hints import bare, is_typed_dict, is_union, members_of, split
+from crdtmesh.sdk.actors.unions import Member, union_check
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.sdk.names import nearest
-from crdtmesh.wire.payloads import is_model
+from crdtmesh.wire.model_notes import is_model
 
-__all__ = ["Check", "Mismatch", "check_for", "is_record", "required_keys", "takes_objects"]
+__all__ = ["Check", "Mismatch", "Purpose", "check_for", "is_record", "required_keys", "takes_objects"]
+
+
+class Purpose(enum.Enum):
+    """What a value is read for. This decides what happens to fields that its class does not declare.
+
+    Attributes:
+        ARGUMENT: of a direct call. Unknown fields are refused as misspellings; a Pydantic model decides for itself.
+        QUEUED: the argument of queued work. They are refused, so that the work waits for a release that knows them.
+        EVENT: a stored event. They are refused.
+        WRITTEN: a state or event that this process has just encoded. They are treated as in a direct call.
+        STATE: a stored state. They are left out, and `unknown_fields` preserves them.
+        RESULT: an action's result. They are left out, but a TypedDict keeps them and accepts any value.
+    """
+
+    ARGUMENT = enum.auto()
+    QUEUED = enum.auto()
+    EVENT = enum.auto()
+    WRITTEN = enum.auto()
+    STATE = enum.auto()
+    RESULT = enum.auto()
 
 
 class _Scope(NamedTuple):
-    """The enclosing classes of an annotation, to detect recursion, and whether the value is a result."""
+    """The context of an annotation.
 
-    within: tuple[type, ...]
-    is_result: bool
+    Attributes:
+        purpose: what the value is read for.
+        is_exact: unknown fields are refused in all classes.
+        within: the enclosing classes, to detect recursion.
+    """
+
+    purpose: Purpose
+    is_exact: bool
+    within: tuple[type, ...] = ()
+
+    @property
+    def is_input(self) -> bool:
+        """Whether the value comes from a caller. Other values are already stored, or have taken effect."""
+        return self.purpose in (Purpose.ARGUMENT, Purpose.QUEUED)
+
+    @property
+    def ignores_unknown(self) -> bool:
+        return not self.is_exact and self.purpose in (Purpose.STATE, Purpose.RESULT)
 
 
-def check_for(annotation: Any, *, is_result: bool = False) -> Check:
+def check_for(annotation: Any, purpose: Purpose = Purpose.ARGUMENT) -> Check:
     """Returns a function that validates and converts a JSON value for one annotation.
 
     Args:
         annotation: as `typing.get_type_hints` returns it.
-        is_result: the value is an action's result. A TypedDict then keeps unknown keys, as its subtypes may have them.
+        purpose: what the value is read for.
 
     Raises:
         DefinitionError: no check exists for the annotation.
     """
-    return _check_for(annotation, _Scope((), is_result))
+    return _check_for(annotation, _Scope(purpose, is_exact=purpose in (Purpose.QUEUED, Purpose.EVENT)))
 
 
 def _check_for(annotation: Any, scope: _Scope) -> Check:
+    kind, metadata = split(annotation)
+    check = _type_check(kind, scope)
+    return constrained(check, kind, metadata) if scope.is_input else check
+
+
+def _type_check(annotation: Any, scope: _Scope) -> Check:
     if annotation is Any or annotation is object:
         return _anything
     if annotation is None or annotation is type(None):
         return _exactly(type(None), "null")
-    if isinstance(annotation, typing.NewType):
-        return _check_for(annotation.__supertype__, scope)
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is Literal:
         return _one_of(arguments)
-    if origin is Union or origin is types.UnionType:
-        return _any_of(tuple(_check_for(item, scope) for item in sorted(arguments, key=_rank)), annotation)
+    if is_union(annotation):
+        return union_check([_member(item, scope) for item in arguments], annotation, refuses_ambiguous=scope.is_input)
     if annotation is list or origin is list:
         return _list_of(_check_for(arguments[0] if arguments else Any, scope))
     if annotation is dict or origin is dict:
         key, item = arguments or (str, Any)
-        if _is_text(key):
+        if _is_text(bare(key)):
             return _dict_of(None if key is str else _check_for(key, scope), _check_for(item, scope))
     elif isinstance(annotation, type) and (check := _class_check(annotation, scope)) is not None:
         return check
@@ -83,6 +123,8 @@ def _class_check(kind: type, scope: _Scope) -> Check | None:
             return check
     except TypeError as error:
         raise DefinitionError(str(error)) from None
+    if is_model(kind):
+        return model_check(kind, refuses_unknown=scope.is_exact, ignores_unknown=scope.ignores_unknown)
     if hasattr(kind, "DESCRIPTOR"):
         return _message_of(kind)
     if is_typed_dict(kind):
@@ -90,22 +132,14 @@ def _class_check(kind: type, scope: _Scope) -> Check | None:
     return _dataclass_of(kind, scope) if dataclasses.is_dataclass(kind) else None
 
 
-def _rank(annotation: Any) -> int:
-    """Returns a sort key for a union's members, so that those which take a value unconverted are tried first."""
-    if annotation is float:  # after `int`, because the check for float also accepts an integer
-        return 1
-    # These come last, because `datetime` also accepts a date, and `Decimal` also accepts a number.
-    if annotation is dt.datetime or annotation is decimal.Decimal:
-        return 3
-    return (
-        2 if isinstance(annotation, type) and (annotation in TEXT_FORMATS or issubclass(annotation, enum.Enum)) else 0
-    )
+def _member(annotation: Any, scope: _Scope) -> Member:
+    check = _check_for(annotation, scope)
+    exact = check if scope.is_exact else _check_for(annotation, scope._replace(is_exact=True))
+    return Member(bare(annotation), check, exact)
 
 
 def _is_text(annotation: Any) -> bool:
     """Whether values of a type are strings in JSON, so that they can be the keys of an object."""
-    if isinstance(annotation, typing.NewType):
-        return _is_text(annotation.__supertype__)
     if isinstance(annotation, enum.EnumMeta):
         return all(isinstance(member.value, str) for member in typing.cast("type[enum.Enum]", annotation))
     return isinstance(annotation, type) and (annotation is str or annotation in TEXT_FORMATS)
@@ -123,11 +157,8 @@ def is_record(annotation: Any) -> bool:
 
 def takes_objects(annotation: Any) -> bool:
     """Whether a JSON object as a whole fits the annotation."""
-    if isinstance(annotation, typing.NewType):
-        return takes_objects(annotation.__supertype__)
-    if typing.get_origin(annotation) in (Union, types.UnionType):
-        return any(takes_objects(item) for item in typing.get_args(annotation))
-    return is_record(annotation) or annotation in (Any, object, dict) or typing.get_origin(annotation) is dict
+    members = members_of([annotation])
+    return any(is_record(each) or (typing.get_origin(each) or each) in (Any, object, dict) for each in members)
 
 
 def required_keys(kind: Any) -> list[str]:
@@ -181,24 +212,6 @@ def _one_of(choices: tuple[Any, ...]) -> Check:
     return check
 
 
-def _any_of(checks: tuple[Check, ...], annotation: Any) -> Check:
-    named = sorted(typing.get_args(annotation), key=_rank)
-    is_optional = len(named) == 2 and type(None) in named and any(is_record(each) or _rank(each) > 1 for each in named)
-
-    def check(value: Any) -> Any:
-        for option in checks:
-            try:
-                return option(value)
-            except Mismatch:
-                continue
-        if is_optional:
-            # for `X | None`, repeat the check of `X`, because its error names the wrong field or format
-            return checks[named[0] is type(None)](value)
-        raise _mismatch(str(annotation).replace("typing.", ""), value)
-
-    return check
-
-
 def _list_of(item_check: Check) -> Check:
     def check(value: Any) -> list[Any]:
         if type(value) is not list:
@@ -223,7 +236,7 @@ def _hints_of(kind: type, what: str, scope: _Scope) -> dict[str, Any]:
     if kind in scope.within:
         raise DefinitionError(f"{what} {kind.__name__} contains itself; annotate that field as dict, list or Any")
     try:
-        return typing.get_type_hints(kind)
+        return typing.get_type_hints(kind, include_extras=True)
     except NameError as error:
         raise DefinitionError(f"{what} {kind.__name__}: an annotation names something unknown: {error}") from None
 
@@ -231,19 +244,46 @@ def _hints_of(kind: type, what: str, scope: _Scope) -> dict[str, Any]:
 def _typed_dict_of(kind: type, scope: _Scope) -> Check:
     checks = {name: _field_check(kind, name, hint, scope) for name, hint in _hints_of(kind, "TypedDict", scope).items()}
     required = required_keys(kind)
+    ignores_unknown = scope.ignores_unknown
+    if ignores_unknown and scope.purpose is Purpose.RESULT:
+        return _where_it_fits(checks)
 
     def check(value: Any) -> dict[str, Any]:
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
-        for name in () if scope.is_result else value:
+        if ignores_unknown:
+            value = _known(value, checks)
+        for name in value:
             if name not in checks:
                 raise Mismatch(f"{kind.__name__} has no field {name!r:.64}; {nearest(str(name), checks)}")
         for name in required:
             if name not in value:
                 raise Mismatch(f"{kind.__name__}: missing field {name!r}")
-        return {name: _field(kind, name, checks.get(name, _anything), item) for name, item in value.items()}
+        return {name: _field(kind, name, checks[name], item) for name, item in value.items()}
 
     return check
+
+
+def _where_it_fits(checks: dict[str, Check]) -> Check:
+    """Returns a check that converts the fields of a TypedDict that fit, and leaves everything else as it is.
+
+    Nothing enforces a TypedDict in the handler that returns it, and the call has already taken effect.
+    """
+
+    def converted(name: str, item: Any) -> Any:
+        try:
+            return checks.get(name, _anything)(item)
+        except Mismatch:
+            return item
+
+    def check(value: Any) -> Any:
+        return {name: converted(name, item) for name, item in value.items()} if type(value) is dict else value
+
+    return check
+
+
+def _known(value: dict[str, Any], checks: dict[str, Check]) -> dict[str, Any]:
+    return value if value.keys() <= checks.keys() else {name: item for name, item in value.items() if name in checks}
 
 
 def _dataclass_of(kind: type, scope: _Scope) -> Check:
@@ -251,12 +291,15 @@ def _dataclass_of(kind: type, scope: _Scope) -> Check:
     fields = {field.name: field for field in dataclasses.fields(kind) if field.init}
     checks = {name: _field_check(kind, name, hints[name], scope) for name in fields}
     required = [name for name, field in fields.items() if not _has_default(field)]
+    ignores_unknown = scope.ignores_unknown
 
     def check(value: Any) -> Any:
         if type(value) is kind:
             return value
         if type(value) is not dict:
             raise _mismatch(f"an object for {kind.__name__}", value)
+        if ignores_unknown:
+            value = _known(value, checks)
         try:
             return kind(**{name: checks[name](item) for name, item in value.items()})
         except (KeyError, TypeError, ValueError):
@@ -310,14 +353,14 @@ def _field(kind: type, name: str, check: Check, value: Any) -> Any:
     try:
         return check(value)
     except Mismatch as mismatch:
-        raise Mismatch(f"{kind.__name__}.{name}: {mismatch}") from None
+        raise type(mismatch)(f"{kind.__name__}.{name}: {mismatch}") from None
 
 
 def _made(kind: type, values: dict[str, Any]) -> Any:
     try:
         return kind(**values)
     except (TypeError, ValueError) as error:  # raised by validation in `__post_init__`
-        raise Mismatch(f"{kind.__name__}: {error}") from None
+        raise Invalid(f"{kind.__name__}: {error}") from None
 
 
 _SCALARS: Final[dict[Any, Check]] = {

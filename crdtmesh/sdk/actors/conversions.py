@@ -1,7 +1,6 @@
-"""Checks for types that JSON lacks: dates and times, UUIDs, decimals, enums and Pydantic models.
+"""Checks for types that JSON lacks: dates and times, UUIDs, decimals and enums.
 
-`wire.payloads` writes these values, and the checks here read them back. Pydantic is never imported: a model is
-recognised by its methods, so the SDK works without Pydantic.
+`wire.payloads` writes these values, and the checks here read them back.
 """
 
 from __future__ import annotations
@@ -9,13 +8,12 @@ from __future__ import annotations
 import datetime as dt
 import decimal
 import enum
-import inspect
 import json
 import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from crdtmesh.sdk.actors.mismatch import Check, Mismatch, mismatch
+from crdtmesh.sdk.actors.mismatch import Check, mismatch
 from crdtmesh.wire import payloads
 
 TEXT_FORMATS: Final[Mapping[type, str]] = {
@@ -28,19 +26,13 @@ TEXT_FORMATS: Final[Mapping[type, str]] = {
 """The types that travel as strings, with their `format` in JSON Schema."""
 
 _FLOAT_DIGITS: Final = 15  # a float holds every decimal number with this many digits exactly
-_ERRORS_SHOWN: Final = 3
 
 
 def conversion_for(kind: type) -> Check | None:
     """Returns the validator for a type that JSON lacks, such as a date, UUID or enum; None for other types."""
     if issubclass(kind, enum.Enum):
         return _member_of(kind)
-    return _model_of(kind) if payloads.is_model(kind) else _CHECKS.get(kind)
-
-
-def is_typed_dict(kind: Any) -> bool:
-    """Whether a class is a TypedDict. `typing.is_typeddict` misses those of `typing_extensions`."""
-    return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+    return _CHECKS.get(kind)
 
 
 def json_value(value: Any) -> Any:
@@ -104,31 +96,6 @@ def _member_of(kind: type[enum.Enum]) -> Check:
         raise mismatch(expected, value)
 
     return check
-
-
-def _model_of(kind: Any) -> Check:
-    options = {"by_name": True} if "by_name" in inspect.signature(kind.model_validate_json).parameters else {}
-
-    def check(value: Any) -> Any:
-        if isinstance(value, kind):
-            return value
-        try:
-            # Validate from JSON text, because only then does a strict Pydantic model accept a date that is given as a
-            # string.
-            return kind.model_validate_json(payloads.unwrap(payloads.encode_object(value)[1]), **options)
-        except payloads.PayloadError:
-            raise mismatch(f"JSON for {kind.__name__}", value) from None
-        except ValueError as error:
-            raise Mismatch(_problems(kind, error)) from None
-
-    return check
-
-
-def _problems(kind: type, error: Any) -> str:
-    """Returns the first errors of a `pydantic.ValidationError` on one line, without the input."""
-    errors = error.errors() if hasattr(error, "errors") else [{"loc": (), "msg": str(error)}]
-    shown = [f"{'.'.join(map(str, (kind.__name__, *each['loc'])))}: {each['msg']}" for each in errors[:_ERRORS_SHOWN]]
-    return "; ".join(shown) + (f"; and {len(errors) - len(shown)} more" if len(errors) > len(shown) else "")
 
 
 _CHECKS: Final[Mapping[type, Check]] = {

@@ -1,26 +1,29 @@
-"""Event evolution: reading events that were stored under an earlier name or with other fields.
+"""Schema evolution: reading events and states that were stored under an earlier name or with other fields.
 
 Stored events never change. They are converted each time they are read: by a rebuild, by a projection, and by `history`.
+A state is converted when its actor is activated, and is stored in the new form with its next change.
 """
 
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterable
-from typing import Any, Final, NamedTuple, TypeVar
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from crdtmesh.sdk.actors.checks import Mismatch, check_for
-from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.checks import Mismatch, Purpose, check_for
+from crdtmesh.sdk.actors.conversions import json_value
 from crdtmesh.sdk.errors import DefinitionError
 
 C = TypeVar("C", bound=type)
+
+Upcaster: TypeAlias = Callable[[str, Any], Any]
 
 _MARK: Final = "__crdtmesh_evolves__"
 
 
 class _Evolution(NamedTuple):
     was: tuple[str, ...] = ()
-    upcast: Callable[[str, Any], Any] | None = None
+    upcasters: tuple[Upcaster, ...] = ()
 
 
 def earlier_names(decorator: str, was: str | Iterable[str]) -> tuple[str, ...]:
@@ -35,8 +38,8 @@ def earlier_names(decorator: str, was: str | Iterable[str]) -> tuple[str, ...]:
     return names
 
 
-def evolves(*, was: str | Iterable[str] = (), upcast: Callable[[str, Any], Any] | None = None) -> Callable[[C], C]:
-    """Declares how an event class reads the events that its earlier versions stored.
+def evolves(*, was: str | Iterable[str] = (), upcast: Upcaster | Sequence[Upcaster] | None = None) -> Callable[[C], C]:
+    """Declares how an event class or a state class reads what its earlier versions stored.
 
         def with_count(name: str, stored: dict[str, Any]) -> ItemPut:
             return ItemPut(item=stored["article"], count=1)
@@ -47,26 +50,58 @@ def evolves(*, was: str | Iterable[str] = (), upcast: Callable[[str, Any], Any] 
             item: str
             count: int
 
-    This applies to rebuilds, projections and `history`. For a protobuf message, call it: `evolves(...)(Message)`.
+    Events are converted for rebuilds, projections and `history`. For a protobuf message, call the decorator:
+    `evolves(...)(Message)`.
+
+    A state is converted when its actor is activated, and is stored in the new form with its next change. Hosts of the
+    earlier release then refuse it. For a further migration, append a function: `upcast=[first, second]`. A stored state
+    records how many of them it has passed, so never remove one.
 
     Args:
         was: earlier names of the class; full names for protobuf messages.
         upcast: gets the stored name and value, and returns an instance of the class or a dict of its fields. It is
             called for every event with an earlier name, and for events with the present name that no longer fit the
-            class. Its result must depend on its arguments only.
+            class. For a state, it is called if the state was stored before the function was declared. Its result
+            must depend on its arguments only.
 
     Raises:
         DefinitionError: neither argument is given, or one has the wrong type.
     """
     names = earlier_names("evolves", was)
-    if not (callable(upcast) if upcast is not None else names):
+    upcasters: tuple[Upcaster, ...] = ()
+    if upcast is not None:
+        upcasters = tuple(upcast) if isinstance(upcast, Sequence) else (upcast,)
+    if not (names or upcasters) or not all(map(callable, upcasters)):
         raise DefinitionError("evolves: expected was='EarlierName', upcast=function, or both")
 
     def mark(kind: C) -> C:
-        setattr(kind, _MARK, _Evolution(names, upcast))
+        setattr(kind, _MARK, _Evolution(names, upcasters))
         return kind
 
     return mark
+
+
+def upcasters_of(kind: type) -> tuple[Upcaster, ...]:
+    """Returns the `upcast=` functions of a state class, which a subclass inherits."""
+    evolution: _Evolution = getattr(kind, _MARK, _Evolution())
+    return evolution.upcasters
+
+
+def migrated(name: str, stored: Any, upcasters: Sequence[Upcaster]) -> Any:
+    """Passes a decoded state through upcasters, and returns it as JSON data or a protobuf message.
+
+    Raises:
+        UpcastFailed: an upcaster raised, or returned nothing or a value that has no JSON form.
+    """
+    for upcast in upcasters:
+        try:
+            result = upcast(name, stored)
+            stored = result if hasattr(result, "DESCRIPTOR") else json_value(result)
+        except Exception as error:
+            raise UpcastFailed(f"the upcaster of {name} raised {error!r:.200}") from error
+        if stored is None:
+            raise UpcastFailed(f"the upcaster of {name} returned None instead of the new state")
+    return stored
 
 
 class EventReader:
@@ -81,12 +116,15 @@ class EventReader:
 
     def __init__(self, kind: type) -> None:
         evolution: _Evolution = vars(kind).get(_MARK, _Evolution())  # a subclass does not inherit earlier names
+        if len(evolution.upcasters) > 1:
+            raise DefinitionError(f"evolves: the event {kind.__name__} takes one upcast function; a list is for states")
         self._kind: Any = kind
-        self._check = check_for(kind)
-        self._upcast = evolution.upcast
-        self.name = OpaqueType(kind).name
+        self._check = check_for(kind, Purpose.EVENT)
+        self._check_upcast = check_for(kind, Purpose.WRITTEN)
+        self._upcast = evolution.upcasters[0] if evolution.upcasters else None
         self.names = self.names_of(kind)
-        self.has_upcaster = evolution.upcast is not None
+        self.name = self.names[0]
+        self.has_upcaster = self._upcast is not None
         self.has_evolved = _MARK in vars(kind)
 
     @staticmethod
@@ -113,7 +151,7 @@ class EventReader:
             result = self._upcast(name, copy.deepcopy(stored))
         except Exception as error:
             raise UpcastFailed(f"the upcaster of {self.name} raised {error!r:.200} for a stored {name}") from error
-        return self._check(result)
+        return self._check_upcast(result)
 
     def _renamed(self, stored: Any) -> Any:
         """Parses a protobuf message that was stored under its class's earlier name as the present class.
@@ -132,4 +170,4 @@ class EventReader:
 
 
 class UpcastFailed(Exception):
-    """An `upcast=` function, which converts stored events, raised an exception. See `__cause__`."""
+    """An `upcast=` function, which converts stored events or states, raised an exception. See `__cause__`."""

@@ -20,6 +20,7 @@ from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import UpcastFailed
 from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.round_trip import is_same_value
 
 if TYPE_CHECKING:  # declaring actors must not load protobuf
     from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
@@ -37,6 +38,7 @@ class _Replay:
 
     Attributes:
         state: the result so far.
+        unknown: the fields of the base snapshot that the state's class does not declare.
         count: the number of events applied.
         loss: describes a state change that no event records, so that `state` lacks it; empty if there is none.
         has_history: False if the actor has never had an event.
@@ -46,7 +48,7 @@ class _Replay:
         self._user = user
         self._kind = kind
         self._appliers = appliers
-        self.state = kind.decode(*initial)
+        self.state, _, self.unknown = kind.read(*initial)
         self.count = 0
         self.loss = ""
         self.has_history = False
@@ -69,7 +71,7 @@ class _Replay:
         if type_url.startswith(INEXACT_BASE) or (base.place and not type_url):
             self.loss = f"the state before event {base.place + 1} is not known exactly"
         if type_url := type_url.removeprefix(INEXACT_BASE):
-            self.state = self._kind.decode(type_url, base.state.value)
+            self.state, _, self.unknown = self._kind.read(type_url, base.state.value)
 
     def _apply(self, event: actors_pb2.HistoryEvent) -> None:
         if event.name:
@@ -100,7 +102,8 @@ def folding_methods(
         assert ctx.journal is not None
         replay = _Replay(self, kind, initial, appliers)
         await replay.run(ctx, 0)
-        if not replay.has_history or kind.encode(replay.state) == kind.encode(ctx.state):
+        is_same = kind.encode(replay.state) == kind.encode(ctx.state) or is_same_value(replay.state, ctx.state)
+        if is_same or not replay.has_history:
             return replay.count
         if replay.loss and FORCE_METADATA not in ctx.metadata:
             raise RebuildRefused(f"{replay.loss}, so a rebuild may lose data; --force rebuilds from the events anyway")
@@ -115,7 +118,7 @@ def folding_methods(
         if place:
             replay = _Replay(self, kind, initial, appliers)
             await replay.run(ctx, place)
-            type_url, data = kind.encode(replay.state)
+            type_url, data = kind.to_store(replay.state, kind.encode(replay.state), replay.unknown)
             ctx.journal.beginning = place, f"{INEXACT_BASE if replay.loss else ''}{type_url}", data
 
     def upcast(self: object, ctx: Context[Any], page: Any) -> Any:

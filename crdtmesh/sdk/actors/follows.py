@@ -17,13 +17,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from crdtmesh.common.call_metadata import CHECK_EVENTS_ACTION, EVENT_METADATA
-from crdtmesh.sdk.actors.binding import BindingError, Signature
+from crdtmesh.sdk.actors.binding import Signature, binding_error
 from crdtmesh.sdk.actors.checks import Mismatch, is_record
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import EventReader, UpcastFailed
 from crdtmesh.sdk.actors.method_hints import hints_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import apply_notes
 
 _NAME: Final = f"{EVENT_METADATA}.name"
 
@@ -65,6 +66,13 @@ class _EventClasses:
         return any(EventReader(kind).has_upcaster for kind in kinds)
 
 
+class _StoredEvent(Signature):
+    """Passes an event on as it was stored, with its notes. Its class depends on its name, which is in the context."""
+
+    def read(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
+        return *super().read(type_url, payload, is_queued=is_queued), payloads.notes_in(type_url, payload)
+
+
 def _classes_of(method: Callable[..., Any], parameter: str) -> _EventClasses | None:
     """Returns the event classes in a parameter's annotation, or None if the handler takes events as they are stored."""
     annotation = hints_of(method).get(parameter, Any)
@@ -92,7 +100,7 @@ def taking_events(
         return signature, method, ()
 
     @functools.wraps(method)  # keeps the method's annotations, from which the JSON Schemas are built
-    def call(user: Any, ctx: Context[Any], stored: Any) -> Any:
+    def call(user: Any, ctx: Context[Any], stored: Any, notes: Any = None) -> Any:
         name = ctx.metadata.get(_NAME)
         reader = None if name is None else classes.reader(name)
         if name is not None and reader is None:
@@ -100,11 +108,12 @@ def taking_events(
         try:
             event = parameter.check(stored) if name is None or reader is None else reader.read(name, stored)
         except Mismatch as mismatch:
-            raise BindingError(f"{signature.action}: event {name or parameter.name!r}: {mismatch}") from None
+            raise binding_error(f"{signature.action}: event {name or parameter.name!r}", mismatch) from None
+        apply_notes(notes, event, allows_base=True)
         return method(user, ctx, event)
 
-    whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True)
-    return Signature(signature.action, (whole,)), call, classes.names
+    whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True, annotation=Any)
+    return _StoredEvent(signature.action, (whole,)), call, classes.names
 
 
 def checking_methods(handlers: Mapping[str, tuple[Signature, Callable[..., Any]]]) -> dict[str, Callable[..., Any]]:

@@ -17,11 +17,12 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Ma
 from typing import Any, Final, Literal, Union
 
 from crdtmesh.sdk.actors.checks import required_keys
-from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, is_typed_dict, json_value
+from crdtmesh.sdk.actors.conversions import TEXT_FORMATS, json_value
 from crdtmesh.sdk.actors.method_hints import hints_of, signature_of
 from crdtmesh.sdk.actors.system import ActionSpec, System
+from crdtmesh.sdk.actors.type_hints import is_typed_dict
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
-from crdtmesh.wire.payloads import is_model
+from crdtmesh.wire.model_notes import is_model
 
 # Limit on the total size of a system's schemas, because they are sent to the node in one message. Further actions get
 # no schema.

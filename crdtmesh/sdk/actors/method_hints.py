@@ -25,7 +25,7 @@ def signature_of(method: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(method)
 
 
-def hints_of(method: Callable[..., Any]) -> dict[str, Any]:
+def hints_of(method: Callable[..., Any], *, include_extras: bool = False) -> dict[str, Any]:
     """Returns a method's evaluated annotations. User modules may import `Context` under `TYPE_CHECKING` only.
 
     Raises:
@@ -40,5 +40,5 @@ def hints_of(method: Callable[..., Any]) -> dict[str, Any]:
             __annotations__=get_annotations(method, format=Format.FORWARDREF),
             __type_params__=getattr(inner, "__type_params__", ()),
         )
-        return typing.get_type_hints(deferred, getattr(inner, "__globals__", {}), supplied)
-    return typing.get_type_hints(method, localns=supplied)
+        return typing.get_type_hints(deferred, getattr(inner, "__globals__", {}), supplied, include_extras)
+    return typing.get_type_hints(method, localns=supplied, include_extras=include_extras)

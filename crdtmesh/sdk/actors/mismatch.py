@@ -10,6 +10,10 @@ class Mismatch(ValueError):
     """A value doesn't fit an annotation; the text names the expected type and the actual value."""
 
 
+class Invalid(Mismatch):
+    """A value has the right form, but a constraint or validator rejects it. Queued work does not wait for this."""
+
+
 Check: TypeAlias = Callable[[Any], Any]
 """Validates a value against an annotation. Returns it converted for the handler, or raises `Mismatch`."""
 

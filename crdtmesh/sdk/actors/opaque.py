@@ -8,18 +8,44 @@ from __future__ import annotations
 
 import dataclasses
 import typing
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from crdtmesh.sdk.actors.checks import Check, Mismatch, check_for, is_record
-from crdtmesh.sdk.actors.conversions import is_typed_dict
+from crdtmesh.common.state_versions import state_version, versioned_url
+from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for, is_record
+from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
+from crdtmesh.sdk.actors.record_matching import Unplaceable
+from crdtmesh.sdk.actors.records import records_in
+from crdtmesh.sdk.actors.round_trip import check_round_trip
+from crdtmesh.sdk.actors.type_hints import is_typed_dict
+from crdtmesh.sdk.actors.unknown_fields import (
+    UnknownFields,
+    UnknownJsonFields,
+    UnknownMessageFields,
+    has_unknown_fields,
+)
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
+from crdtmesh.wire.model_notes import apply_notes
 
 _UNSET: Final = object()
 
 
 class StateUnreadable(ValueError):
     """A stored state doesn't fit the declared class, as after a change of that class. The turn changed nothing."""
+
+
+class LoadedState(NamedTuple):
+    """A stored state as this release reads it.
+
+    Attributes:
+        value: the object for the handler.
+        known: the type URL and bytes of `value` before any change. Other code may encode an equal state differently.
+        unknown: the stored fields that `value` lacks.
+    """
+
+    value: Any
+    known: tuple[str, bytes]
+    unknown: UnknownFields = UnknownFields()
 
 
 def unstored_fields(annotation: Any) -> list[str]:
@@ -39,16 +65,27 @@ def unstored_fields(annotation: Any) -> list[str]:
 
 
 class OpaqueType:
-    """A class whose objects are opaque states.
+    """A class whose objects are opaque states, or events.
 
     Attributes:
         name: as `actors list` shows it.
         is_typed_dict: its objects are plain dicts, which do not know their class.
     """
 
-    __slots__ = ("_check", "_is_message", "_kind", "is_typed_dict", "name")
+    __slots__ = (
+        "_annotation",
+        "_check",
+        "_check_stored",
+        "_is_event",
+        "_is_message",
+        "_kind",
+        "_type_url",
+        "_upcasters",
+        "is_typed_dict",
+        "name",
+    )
 
-    def __init__(self, annotation: Any) -> None:
+    def __init__(self, annotation: Any, *, is_event: bool = False) -> None:
         """Takes a dataclass, a TypedDict, a Pydantic model, a protobuf message class, `dict` or `dict[str, X]`.
 
         Raises:
@@ -64,8 +101,14 @@ class OpaqueType:
         self.is_typed_dict = is_typed_dict(kind)
         self._kind: Any = dict if self.is_typed_dict else kind
         self._is_message = is_message
-        self._check: Check = check_for(annotation)
+        self._check: Check = check_for(annotation, Purpose.WRITTEN)
+        self._check_stored: Check = check_for(annotation, Purpose.STATE)
+        self._annotation = annotation
+        self._is_event = is_event
+        self._upcasters = () if is_event else upcasters_of(kind)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
+        type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL
+        self._type_url = versioned_url(type_url, len(self._upcasters))
 
     def initial(self, value: Any = _UNSET) -> tuple[str, bytes]:
         """Returns the encoded initial state: the given value, or else an object created without arguments.
@@ -98,29 +141,75 @@ class OpaqueType:
         if not isinstance(value, self._kind):
             raise payloads.PayloadError(f"ctx.state: expected {self.name}, got {type(value).__name__}")
         if self._is_message:
-            return f"type.googleapis.com/{self.name}", value.SerializeToString(deterministic=True)
-        return payloads.encode_object(value)
+            return self._type_url, value.SerializeToString(deterministic=True)
+        _, data = payloads.encode(value) if self._is_event else payloads.encode_object(value)
+        return self._type_url, data
 
-    def decode(self, type_url: str, data: bytes, what: str = "the state") -> Any:
-        """Decodes a stored state for a handler.
+    def decode(self, type_url: str, data: bytes) -> Any:
+        """Like `read`, but returns only the value."""
+        return self.read(type_url, data).value
+
+    def read(self, type_url: str, data: bytes) -> LoadedState:
+        """Decodes a stored state for a handler, after the migrations that it has not passed yet.
 
         Raises:
-            StateUnreadable: the bytes do not fit this type.
+            StateUnreadable: the state does not fit this type, a later release has migrated it, or an upcaster failed.
         """
-        try:
-            return self._check(payloads.decode(type_url, data))
-        except (Mismatch, payloads.PayloadError) as error:
+        version = state_version(type_url)
+        if version > len(self._upcasters):
             raise StateUnreadable(
-                f"{what} doesn't fit {self.name}: {error}; it was written by another version of the code"
+                f"a later release has migrated the state to version {version}, "
+                f"and this {self.name} has version {len(self._upcasters)}"
+            )
+        try:
+            stored = migrated(self.name, payloads.decode(type_url, data), self._upcasters[version:])
+            return self._loaded(stored, data)
+        except UpcastFailed as error:
+            raise StateUnreadable(str(error)) from error.__cause__
+        except (Mismatch, payloads.PayloadError) as error:
+            is_upcast = version < len(self._upcasters)
+            source = "it is the upcaster's result" if is_upcast else "it was written by another version of the code"
+            raise StateUnreadable(f"the state doesn't fit {self.name}: {error}; {source}") from None
+
+    def _loaded(self, stored: Any, data: bytes) -> LoadedState:
+        value = self._check_stored(stored)
+        known = self.encode(value)
+        if self._is_message:
+            if has_unknown_fields(value):
+                return LoadedState(value, known, UnknownMessageFields(value))
+        elif known[1] != data:
+            records = records_in(self._annotation, value, payloads.decode(*known), stored)
+            if records.all_unknown:
+                return LoadedState(value, known, UnknownJsonFields(self._annotation, records))
+        return LoadedState(value, known)
+
+    def to_store(self, value: Any, encoded: tuple[str, bytes], unknown: UnknownFields) -> tuple[str, bytes]:
+        """Returns what to store for a changed state: `encoded`, with the unknown fields of the state before.
+
+        Raises:
+            StateUnreadable: it is unclear where an unknown field belongs.
+        """
+        type_url, data = encoded
+        try:
+            return type_url, unknown.restore(value, data)
+        except Unplaceable as path:
+            raise StateUnreadable(
+                f"another release has stored {path}, which {self.name} does not declare, and it is unclear where it "
+                "belongs after this turn; change its object in place, or give that object an id field"
             ) from None
 
-    def copy(self, type_url: str, data: bytes) -> Any:
-        """Decodes a state that a handler has just produced, as the next turn would see it.
+    def copy(self, type_url: str, data: bytes, original: Any = None) -> Any:
+        """Decodes a state or event that a handler has just produced, as it would be read later.
 
         Raises:
-            PayloadError: the state cannot be read back.
+            PayloadError: it cannot be read back, or would lose a part of `original`, from which it was encoded.
         """
         try:
-            return self._check(payloads.decode(type_url, data))
+            value = self._check(payloads.decode(type_url, data))
+            check_round_trip(original, value)
         except Mismatch as mismatch:
-            raise payloads.PayloadError(f"ctx.state: {mismatch}") from None
+            place = f"an event doesn't fit {self.name}" if self._is_event else "ctx.state"
+            raise payloads.PayloadError(f"{place}: {mismatch}") from None
+        if self._is_event:
+            apply_notes(payloads.notes_in(type_url, data), value, allows_base=True)
+        return value

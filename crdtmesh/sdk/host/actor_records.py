@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple
 
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.sdk.actors.applies import Journal
-from crdtmesh.sdk.actors.binding import MISSING
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.opaque import OpaqueType
 from crdtmesh.sdk.actors.system import ActionSpec, ActorSpec
@@ -102,7 +101,7 @@ class Route:
         self.takes_steps = action.takes_steps  # cached because each turn reads it twice
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
 
-    def bind(self, type_url: str, payload: bytes) -> tuple[Any, ...]:
+    def bind(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
         """Returns the handler's arguments for a payload. Small, immutable arguments are cached.
 
         Raises:
@@ -112,8 +111,7 @@ class Route:
         is_json = type_url == payloads.JSON_TYPE_URL
         if is_json and (known := self.arguments.get(payload)) is not None:
             return known
-        signature = self.action.signature
-        arguments = signature.bind(MISSING if payloads.is_nothing(type_url) else payloads.decode(type_url, payload))
+        arguments = self.action.signature.read(type_url, payload, is_queued=is_queued)
         if is_json and len(payload) <= _ARGUMENTS_SIZE_BYTES_MAX and _SCALARS.issuperset(map(type, arguments)):
             if len(self.arguments) >= _ARGUMENTS_MAX:
                 self.arguments.clear()

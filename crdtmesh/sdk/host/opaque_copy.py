@@ -6,13 +6,22 @@ changed, and no state otherwise.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from crdtmesh.sdk.actors.applies import UNFOLDED, Journal
-from crdtmesh.sdk.actors.opaque import OpaqueType
+from crdtmesh.sdk.actors.opaque import LoadedState, OpaqueType
+from crdtmesh.sdk.actors.round_trip import is_same_value
 from crdtmesh.wire.gen.spawn.actors import actor_pb2
 
 _UNSET: Final = object()
+
+
+class _Change(NamedTuple):
+    """What a turn leaves for the next, once it is committed. `loaded` is None if `stored` must be decoded again."""
+
+    stored: tuple[str, bytes]
+    loaded: LoadedState | None
+    tags: dict[str, str]
 
 
 class OpaqueCopy:
@@ -21,37 +30,27 @@ class OpaqueCopy:
     The encoded bytes are kept too, to detect changes and to restore the state after a failed turn.
     """
 
-    __slots__ = (
-        "_changed",
-        "_data",
-        "_has_history",
-        "_initial",
-        "_kept_tags",
-        "_sent",
-        "_spare",
-        "_type",
-        "_type_url",
-        "_value",
-    )
+    __slots__ = ("_changed", "_has_history", "_initial", "_kept_tags", "_loaded", "_sent", "_spare", "_stored", "_type")
 
     def __init__(self, kind: OpaqueType, initial: tuple[str, bytes], *, has_history: bool = False) -> None:
         self._has_history = has_history
         self._type = kind
         self._initial = initial
-        self._type_url, self._data = initial
+        self._stored = initial
         self._kept_tags: dict[str, str] = {}
-        self._value: Any = _UNSET
+        self._loaded: LoadedState | None = None
         # A second copy of the state. A turn's events are applied to it too, to detect changes that bypass `@applies`.
         self._spare: Any = _UNSET
-        self._changed: tuple[str, bytes, Any, dict[str, str]] | None = None
-        self._sent = initial  # the state that the last turn left, encoded as it was sent
+        self._changed: _Change | None = None
+        self._sent = initial  # the state that the last turn left, encoded without unknown fields
 
     def load(self, state: actor_pb2.ActorState) -> None:
         """Loads the node's state. If the message has no state, loads the actor's initial state."""
         held = state.state
-        self._type_url, self._data = (held.type_url, held.value) if held.type_url else self._initial
+        self._stored = (held.type_url, held.value) if held.type_url else self._initial
         self._kept_tags = dict(state.tags)
-        self._value = self._spare = _UNSET
+        self._loaded = None
+        self._spare = _UNSET
 
     def begin(self) -> tuple[Any, dict[str, str]]:
         """Returns the state and the tags for a turn, which may change both.
@@ -59,11 +58,12 @@ class OpaqueCopy:
         Raises:
             StateUnreadable: the state cannot be decoded as the declared class.
         """
-        if self._value is _UNSET:
-            self._value = self._type.decode(self._type_url, self._data)
-            # Re-encode for later comparisons, because other code may have encoded an equal state differently.
-            self._type_url, self._data = self._type.encode(self._value)
-        return self._value, dict(self._kept_tags)
+        return self._current().value, dict(self._kept_tags)
+
+    def _current(self) -> LoadedState:
+        if self._loaded is None:
+            self._loaded = self._type.read(*self._stored)
+        return self._loaded
 
     def change(
         self, value: Any, tags: dict[str, str], target: actor_pb2.ActorState | None = None
@@ -77,37 +77,45 @@ class OpaqueCopy:
         Complexity: O(state).
 
         Raises:
-            PayloadError: the handler left a value that is not of the declared class.
+            PayloadError: the handler left a value that is not of the declared class, or that storage would change.
+            StateUnreadable: it is unclear where the unknown fields of the stored state belong.
         """
-        type_url, data = self._sent = self._type.encode(value)
+        before = self._current()
+        self._sent = self._type.encode(value)
         tags = dict(tags)
-        is_same = (type_url, data) == (self._type_url, self._data)
-        if is_same and value is not self._value:
+        is_same = self._sent == before.known
+        if is_same and value is not before.value:
             # The handler assigned an equal object, such as a constant. Later turns must not change that object.
-            self._value = _UNSET
+            self._loaded = None
+            self._type.copy(*self._sent, value)
         if is_same and tags == self._kept_tags:
             return None
-        # Decode the new bytes for the next turn. An unreadable state then fails this turn, and the handler cannot
-        # change the state later through an object that it kept.
-        later = self._value if is_same else self._type.copy(type_url, data)
-        # Decoding may convert values, such as an int in a float field. The next turn would take that for a change,
-        # and a history would record it. Without a history it costs one needless write, which is cheaper than encoding
-        # every state twice.
-        compared = self._type.encode(later) if self._has_history and not is_same else self._sent
-        self._changed = (*compared, later, tags)
+        self._changed = _Change(self._stored, self._loaded, tags) if is_same else self._change_to(value, before, tags)
         message = actor_pb2.ActorState() if target is None else target
         message.SetInParent()
         if tags:
             message.tags.update(tags)
         if not is_same:
             held = message.state
-            held.type_url, held.value = type_url, data
+            held.type_url, held.value = self._changed.stored
         return message
+
+    def _change_to(self, value: Any, before: LoadedState, tags: dict[str, str]) -> _Change:
+        # Decode the new bytes for the next turn. An unreadable state then fails this turn, and the handler cannot
+        # change the state later through an object that it kept.
+        later = self._type.copy(*self._sent, value)
+        if before.unknown.paths:
+            return _Change(self._type.to_store(value, self._sent, before.unknown), None, tags)
+        # Decoding may convert values, such as an int in a float field. The next turn would take that for a change,
+        # and a history would record it. Without a history it costs one needless write, which is cheaper than encoding
+        # every state twice.
+        known = self._type.encode(later) if self._has_history else self._sent
+        return _Change(self._sent, LoadedState(later, known), tags)
 
     def spare(self) -> Any:
         """Returns a separate copy of the state from before the turn, which the caller may modify."""
         spare, self._spare = self._spare, _UNSET
-        return self._type.decode(self._type_url, self._data) if spare is _UNSET else spare
+        return self._type.copy(*self._current().known) if spare is _UNSET else spare
 
     def check(self, journal: Journal) -> None:
         """Checks that an event-sourced actor changed its state only through the events of this turn.
@@ -117,22 +125,26 @@ class OpaqueCopy:
         """
         if journal.is_rebuilt or (journal.folded is UNFOLDED and self._changed is None):
             return
-        if journal.folded is UNFOLDED or self._type.encode(journal.folded) != self._sent:
+        if journal.folded is UNFOLDED or not self._was_sent(journal.folded):
             raise TypeError(
                 "the state was changed outside of @applies, and a rebuild from its events would lose that: emit an "
                 "event for each change, and let its method depend only on the state and the event"
             )
-        is_converted = self._changed is not None and self._changed[:2] != self._sent
-        self._spare = _UNSET if is_converted else journal.folded
+        later = self._loaded if self._changed is None else self._changed.loaded
+        self._spare = journal.folded if later is not None and later.known == self._sent else _UNSET
+
+    def _was_sent(self, value: Any) -> bool:
+        encoded = self._type.encode(value)
+        return encoded == self._sent or is_same_value(self._type.copy(*encoded), self._type.copy(*self._sent))
 
     def commit(self) -> None:
         """Makes the result of the last `change` the current state."""
         if self._changed is not None:
-            self._type_url, self._data, self._value, self._kept_tags = self._changed
+            self._stored, self._loaded, self._kept_tags = self._changed
             self._changed = None
 
     def roll_back(self) -> None:
         """Undoes the handler's changes of the state."""
         self._spare = _UNSET
         self._changed = None
-        self._value = _UNSET
+        self._loaded = None

@@ -113,8 +113,8 @@ def test_object_retained_by_a_handler_is_not_the_state_of_later_turns() -> None:
 
 def test_a_state_of_another_version_is_refused_with_the_field_s_name() -> None:
     copy = cart_copy()
-    copy.load(stored({"lines": [{"item": "milk", "price": 3}]}))
-    with pytest.raises(StateUnreadable, match=r"Cart\.lines: Line has no field 'price'"):
+    copy.load(stored({"lines": [{"item": "milk", "count": "3"}]}))
+    with pytest.raises(StateUnreadable, match=r"Cart\.lines: Line\.count: expected an integer"):
         copy.begin()
 
 

@@ -1,0 +1,80 @@
+"""Takes annotations apart: wrappers, the members of unions, and the fields of record classes."""
+
+from __future__ import annotations
+
+import functools
+import types
+import typing
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from crdtmesh.wire.model_notes import is_model, sent_fields
+
+# By name, because `typing_extensions` has its own objects for some of them.
+_QUALIFIERS: Final = ("Required", "NotRequired", "ReadOnly")
+
+
+def is_typed_dict(kind: Any) -> bool:
+    """Whether a class is a TypedDict. `typing.is_typeddict` misses those of `typing_extensions`."""
+    return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+def is_union(annotation: Any) -> bool:
+    """Whether an annotation is a union, in either spelling."""
+    return typing.get_origin(annotation) in (typing.Union, types.UnionType)
+
+
+def split(annotation: Any) -> tuple[Any, tuple[Any, ...]]:
+    """Returns the type inside `Annotated`, `NewType`, `NotRequired` and the like, and the metadata of `Annotated`."""
+    origin = typing.get_origin(annotation)
+    if isinstance(annotation, typing.NewType):
+        return split(annotation.__supertype__)
+    if origin is typing.Annotated or getattr(origin, "_name", "") in _QUALIFIERS:
+        inner, *metadata = typing.get_args(annotation)
+        kind, inner_metadata = split(inner)
+        return kind, (*inner_metadata, *metadata)
+    return annotation, ()
+
+
+def bare(annotation: Any) -> Any:
+    """Returns the type inside `Annotated`, `NewType`, `NotRequired` and the like."""
+    return split(annotation)[0]
+
+
+def members_of(annotations: Iterable[Any]) -> list[Any]:
+    """Returns the types that these annotations allow, with unions and type aliases expanded."""
+    members = []
+    for kind in map(bare, annotations):
+        if is_union(kind):
+            members += members_of(typing.get_args(kind))
+        elif type(kind).__name__ == "TypeAliasType":
+            members += members_of([kind.__value__])
+        else:
+            members.append(kind)
+    return members
+
+
+@functools.lru_cache(1_024)
+def field_types(kind: Any) -> Mapping[str, Any]:
+    """Returns the annotation of each field in the JSON of a dataclass, TypedDict or Pydantic model, by attribute."""
+    if is_model(kind):
+        hints = {name: field.annotation for name, field in kind.model_fields.items()}
+    else:
+        try:
+            hints = typing.get_type_hints(kind)
+        except NameError:  # only within a Pydantic model, which also resolves the local names of its definition
+            hints = {}
+    names = kind.__annotations__ if is_typed_dict(kind) else sent_fields(kind) or ()
+    return {name: hints.get(name, Any) for name in names}
+
+
+@functools.lru_cache(1_024)
+def known_keys(kind: Any) -> frozenset[str]:
+    """Returns the JSON keys that a dataclass, TypedDict or Pydantic model declares, including aliases."""
+    keys = {*field_types(kind), *getattr(kind, "model_computed_fields", ())}
+    fields = kind.model_fields if is_model(kind) else getattr(kind, "__pydantic_fields__", {})
+    for name, field in fields.items():
+        keys |= {name, field.serialization_alias}
+        for alias in getattr(field.validation_alias, "choices", [field.validation_alias]):
+            keys.add(getattr(alias, "path", [alias])[0])
+    return frozenset(key for key in keys if isinstance(key, str))

@@ -1,0 +1,99 @@
+"""Notes on the Pydantic models in a payload: the facts about them that their JSON does not show.
+
+A model's JSON has all its fields, so that receivers in any language see the defaults. A Python receiver also needs to
+know which fields were left unset, because a partial update must not overwrite them, and whether the model is a subclass
+of the class that it expects. The notes travel next to the JSON, as a tree with the shape of the value:
+
+    {"in": {"patch": {"unset": ["email"], "extends": ["Contact"]}}}
+
+Pydantic is never imported: a model is recognised by its methods, so the SDK works without Pydantic.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections import deque
+from typing import Any, Final
+
+SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+
+
+class SubclassLost(ValueError):
+    """A model was read as its base class, which lacks some of its fields."""
+
+
+def is_model(kind: Any) -> bool:
+    """Whether a class is a model of Pydantic 2."""
+    return isinstance(kind, type) and hasattr(kind, "model_validate_json") and hasattr(kind, "model_fields")
+
+
+@functools.lru_cache(1_024)
+def sent_fields(kind: Any) -> tuple[str, ...] | None:
+    """Returns the attributes of a dataclass or model that are in its JSON, or None for any other class."""
+    if is_model(kind):
+        return tuple(name for name, field in kind.model_fields.items() if not field.exclude)
+    if dataclasses.is_dataclass(kind):
+        return tuple(field.name for field in dataclasses.fields(kind) if field.init)
+    return None
+
+
+def children_of(value: Any) -> dict[str, Any]:
+    """Returns the fields of a dataclass or model, or the items of a dict or sequence, by name, key or index."""
+    kind: Any = type(value)
+    if (names := sent_fields(kind)) is not None:
+        return {name: getattr(value, name, None) for name in names}
+    if isinstance(value, dict):
+        return {str(key): item for key, item in value.items()}
+    if isinstance(value, list | tuple | deque):
+        return {str(index): item for index, item in enumerate(value)}
+    return {}
+
+
+def notes_on(value: Any) -> dict[str, Any]:
+    """Returns the notes on the models in a value; empty if their JSON says everything."""
+    kind: Any = type(value)
+    notes: dict[str, Any] = {}
+    children = children_of(value)
+    if is_model(kind):
+        if unset := sorted(children.keys() - value.model_fields_set):
+            notes["unset"] = unset
+        if bases := _smaller_bases(kind):
+            notes["extends"] = bases
+    for step, child in children.items():
+        if type(child) not in SCALARS and (inner := notes_on(child)):
+            notes.setdefault("in", {})[step] = inner
+    return notes
+
+
+def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> None:
+    """Marks the fields that the sender left unset as unset in a received value. Malformed notes are ignored.
+
+    Raises:
+        SubclassLost: a model has arrived as its base class, unless `allows_base`.
+    """
+    if not isinstance(notes, dict):
+        return
+    kind = type(value)
+    if is_model(kind):
+        if not allows_base and kind.__name__ in _names(notes.get("extends")) and not value.model_extra:
+            raise SubclassLost(
+                f"expected {kind.__name__}, got a subclass whose further fields would be lost; "
+                "name the subclass in the annotation, in a union"
+            )
+        value.model_fields_set.difference_update(_names(notes.get("unset")))
+    if isinstance(inner := notes.get("in"), dict):
+        for step, child in children_of(value).items():
+            apply_notes(inner.get(step), child, allows_base=allows_base)
+
+
+def _names(listed: Any) -> list[str]:
+    return [name for name in listed if isinstance(name, str)] if isinstance(listed, list) else []
+
+
+@functools.lru_cache(1_024)
+def _smaller_bases(kind: Any) -> tuple[str, ...]:
+    """Returns the names of a model's base classes that have fewer fields."""
+    bases = [base for base in kind.__mro__ if is_model(base) and not base.__module__.startswith("pydantic.")]
+    smaller = [base.__name__ for base in bases if len(base.model_fields) < len(kind.model_fields)]
+    return tuple(name for name in smaller if name != kind.__name__)
