@@ -917,7 +917,10 @@ type TurnFailure struct {
 	// Where the handler of a job raised the error, for operators. The node keeps the last 8,000 characters.
 	Traceback string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	// Set when the action's retry policy excludes this error, so that its task becomes a dead letter at once.
-	IsFinal       bool `protobuf:"varint,6,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
+	IsFinal bool `protobuf:"varint,6,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
+	// Set if the host cannot read the actor's state or the turn's argument, which another release may have written.
+	// Queued work then waits for a host that can, and uses up no attempt. A direct call fails as with any other error.
+	IsUnreadable  bool `protobuf:"varint,7,opt,name=is_unreadable,json=isUnreadable,proto3" json:"is_unreadable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -994,6 +997,13 @@ func (x *TurnFailure) GetIsFinal() bool {
 	return false
 }
 
+func (x *TurnFailure) GetIsUnreadable() bool {
+	if x != nil {
+		return x.IsUnreadable
+	}
+	return false
+}
+
 // From node to host. Within a batch releases come first, then states, then turns.
 type TurnBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1023,7 +1033,9 @@ type TurnBatch struct {
 	// With `registered`: the id of this run of the node, for the metadata `crdtmesh.waiting` of calls that turns make.
 	Node string `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
 	// The node has begun to shut down. Running jobs have its drain timeout to finish, and are cancelled after that.
-	ShuttingDown  bool `protobuf:"varint,17,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	ShuttingDown bool `protobuf:"varint,17,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	// With `registered`: the node has applied the tag `crdtmesh.was`. A host that renames something must not run without it.
+	KnowsRenames  bool `protobuf:"varint,20,opt,name=knows_renames,json=knowsRenames,proto3" json:"knows_renames,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,11 +1189,20 @@ func (x *TurnBatch) GetShuttingDown() bool {
 	return false
 }
 
+func (x *TurnBatch) GetKnowsRenames() bool {
+	if x != nil {
+		return x.KnowsRenames
+	}
+	return false
+}
+
 type TurnExtra struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Turn          uint64                 `protobuf:"varint,1,opt,name=turn,proto3" json:"turn,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Caller        *ActorId               `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Turn     uint64                 `protobuf:"varint,1,opt,name=turn,proto3" json:"turn,omitempty"`
+	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Caller   *ActorId               `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The turn is queued work: a durable call, a durable message, a job, or an event for a projection.
+	IsQueued      bool `protobuf:"varint,4,opt,name=is_queued,json=isQueued,proto3" json:"is_queued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1235,6 +1256,13 @@ func (x *TurnExtra) GetCaller() *ActorId {
 		return x.Caller
 	}
 	return nil
+}
+
+func (x *TurnExtra) GetIsQueued() bool {
+	if x != nil {
+		return x.IsQueued
+	}
+	return false
 }
 
 // Brings the host's copy of one actor's state up to date. The host applies the mutations of its own turns itself.
@@ -3427,6 +3455,139 @@ func (x *UnsubscribeResponse) GetFound() bool {
 	return false
 }
 
+type ReleasePage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the first page: why the mesh would refuse the registration.
+	Refusals      []string      `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	Items         []*StoredItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleasePage) Reset() {
+	*x = ReleasePage{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleasePage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleasePage) ProtoMessage() {}
+
+func (x *ReleasePage) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleasePage.ProtoReflect.Descriptor instead.
+func (*ReleasePage) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ReleasePage) GetRefusals() []string {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *ReleasePage) GetItems() []*StoredItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+// A state or an item of queued work. Its actor and action have the names that the release uses.
+type StoredItem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "state", or the kind of work as in `KeptCall`.
+	Kind   string   `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Actor  *ActorId `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
+	Action string   `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// An opaque state, or the argument of the work.
+	Value *anypb.Any `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// The data type of a state; empty for an opaque state.
+	DataType      string `protobuf:"bytes,5,opt,name=data_type,json=dataType,proto3" json:"data_type,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredItem) Reset() {
+	*x = StoredItem{}
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredItem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredItem) ProtoMessage() {}
+
+func (x *StoredItem) ProtoReflect() protoreflect.Message {
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredItem.ProtoReflect.Descriptor instead.
+func (*StoredItem) Descriptor() ([]byte, []int) {
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *StoredItem) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *StoredItem) GetActor() *ActorId {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *StoredItem) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *StoredItem) GetValue() *anypb.Any {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *StoredItem) GetDataType() string {
+	if x != nil {
+		return x.DataType
+	}
+	return ""
+}
+
 type ListCallsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum number of calls; 0 means 100.
@@ -3437,7 +3598,7 @@ type ListCallsRequest struct {
 
 func (x *ListCallsRequest) Reset() {
 	*x = ListCallsRequest{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3610,7 @@ func (x *ListCallsRequest) String() string {
 func (*ListCallsRequest) ProtoMessage() {}
 
 func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[45]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3623,7 @@ func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{45}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListCallsRequest) GetLimit() uint32 {
@@ -3483,7 +3644,7 @@ type ListCallsResponse struct {
 
 func (x *ListCallsResponse) Reset() {
 	*x = ListCallsResponse{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3656,7 @@ func (x *ListCallsResponse) String() string {
 func (*ListCallsResponse) ProtoMessage() {}
 
 func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[46]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3669,7 @@ func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{46}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListCallsResponse) GetCalls() []*OpenCall {
@@ -3544,7 +3705,7 @@ type OpenCall struct {
 
 func (x *OpenCall) Reset() {
 	*x = OpenCall{}
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3556,7 +3717,7 @@ func (x *OpenCall) String() string {
 func (*OpenCall) ProtoMessage() {}
 
 func (x *OpenCall) ProtoReflect() protoreflect.Message {
-	mi := &file_crdtmesh_v1_actors_proto_msgTypes[47]
+	mi := &file_crdtmesh_v1_actors_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3569,7 +3730,7 @@ func (x *OpenCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenCall.ProtoReflect.Descriptor instead.
 func (*OpenCall) Descriptor() ([]byte, []int) {
-	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{47}
+	return file_crdtmesh_v1_actors_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OpenCall) GetActor() *ActorId {
@@ -3690,14 +3851,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xb5\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xda\x01\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
 	"\x0eunknown_action\x18\x03 \x01(\bR\runknownAction\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1c\n" +
 	"\ttraceback\x18\x05 \x01(\tR\ttraceback\x12\x19\n" +
-	"\bis_final\x18\x06 \x01(\bR\aisFinal\"\xb4\x04\n" +
+	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12#\n" +
+	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xd9\x04\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -3720,11 +3882,13 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\anotices\x18\x0e \x03(\tR\anotices\x12\x12\n" +
 	"\x04left\x18\x0f \x01(\bR\x04left\x12\x12\n" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12#\n" +
-	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\"\xcd\x01\n" +
+	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\x12#\n" +
+	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\"\xea\x01\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.TurnExtra.MetadataEntryR\bmetadata\x12-\n" +
-	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x1a;\n" +
+	"\x06caller\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\x06caller\x12\x1b\n" +
+	"\tis_queued\x18\x04 \x01(\bR\bisQueued\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x01\n" +
@@ -3889,7 +4053,17 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\"+\n" +
 	"\x13UnsubscribeResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found\"(\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found\"X\n" +
+	"\vReleasePage\x12\x1a\n" +
+	"\brefusals\x18\x01 \x03(\tR\brefusals\x12-\n" +
+	"\x05items\x18\x02 \x03(\v2\x17.crdtmesh.v1.StoredItemR\x05items\"\xae\x01\n" +
+	"\n" +
+	"StoredItem\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12+\n" +
+	"\x05actor\x18\x02 \x01(\v2\x15.spawn.actors.ActorIdR\x05actor\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12*\n" +
+	"\x05value\x18\x04 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x1b\n" +
+	"\tdata_type\x18\x05 \x01(\tR\bdataType\"(\n" +
 	"\x10ListCallsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"V\n" +
 	"\x11ListCallsResponse\x12+\n" +
@@ -3901,7 +4075,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05phase\x18\x03 \x01(\tR\x05phase\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x16\n" +
 	"\x06caller\x18\x05 \x01(\tR\x06caller\x12\x17\n" +
-	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\xc2\f\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs2\x8a\r\n" +
 	"\x06Actors\x12C\n" +
 	"\bRegister\x12\x1a.spawn.RegistrationRequest\x1a\x1b.spawn.RegistrationResponse\x122\n" +
 	"\x05Spawn\x12\x13.spawn.SpawnRequest\x1a\x14.spawn.SpawnResponse\x12>\n" +
@@ -3926,7 +4100,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\tDropCalls\x12\x18.crdtmesh.v1.KeptCallIds\x1a\x1d.crdtmesh.v1.KeptCallsChanged\x12M\n" +
 	"\n" +
 	"CancelCall\x12\x1e.crdtmesh.v1.CancelCallRequest\x1a\x1f.crdtmesh.v1.CancelCallResponse\x12G\n" +
-	"\bSchedule\x12\x1c.crdtmesh.v1.ScheduleRequest\x1a\x1d.crdtmesh.v1.ScheduleResponse2J\n" +
+	"\bSchedule\x12\x1c.crdtmesh.v1.ScheduleRequest\x1a\x1d.crdtmesh.v1.ScheduleResponse\x12F\n" +
+	"\fCheckRelease\x12\x1a.spawn.RegistrationRequest\x1a\x18.crdtmesh.v1.ReleasePage0\x012J\n" +
 	"\tActorHost\x12=\n" +
 	"\aConnect\x12\x16.crdtmesh.v1.HostBatch\x1a\x16.crdtmesh.v1.TurnBatch(\x010\x01b\x06proto3"
 
@@ -3942,7 +4117,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -3989,153 +4164,160 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*CreateSubscriptionResponse)(nil), // 42: crdtmesh.v1.CreateSubscriptionResponse
 	(*UnsubscribeRequest)(nil),         // 43: crdtmesh.v1.UnsubscribeRequest
 	(*UnsubscribeResponse)(nil),        // 44: crdtmesh.v1.UnsubscribeResponse
-	(*ListCallsRequest)(nil),           // 45: crdtmesh.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),          // 46: crdtmesh.v1.ListCallsResponse
-	(*OpenCall)(nil),                   // 47: crdtmesh.v1.OpenCall
-	nil,                                // 48: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 49: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 50: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 51: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 52: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 53: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 54: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 55: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 56: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 57: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 58: spawn.Workflow
-	(*anypb.Any)(nil),                  // 59: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 60: spawn.RegistrationResponse
-	(*Value)(nil),                      // 61: crdtmesh.v1.Value
-	(*Data)(nil),                       // 62: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 63: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 64: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 65: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 66: crdtmesh.v1.KeptCallIds
-	(*CancelCallRequest)(nil),          // 67: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 68: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 69: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 70: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 71: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 72: crdtmesh.v1.KeptCallsChanged
-	(*CancelCallResponse)(nil),         // 73: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 74: crdtmesh.v1.ScheduleResponse
+	(*ReleasePage)(nil),                // 45: crdtmesh.v1.ReleasePage
+	(*StoredItem)(nil),                 // 46: crdtmesh.v1.StoredItem
+	(*ListCallsRequest)(nil),           // 47: crdtmesh.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),          // 48: crdtmesh.v1.ListCallsResponse
+	(*OpenCall)(nil),                   // 49: crdtmesh.v1.OpenCall
+	nil,                                // 50: crdtmesh.v1.CallExtra.MetadataEntry
+	nil,                                // 51: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 52: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 53: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 54: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 55: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 56: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 57: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 58: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 59: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 60: spawn.Workflow
+	(*anypb.Any)(nil),                  // 61: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 62: spawn.RegistrationResponse
+	(*Value)(nil),                      // 63: crdtmesh.v1.Value
+	(*Data)(nil),                       // 64: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 65: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 66: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 67: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 68: crdtmesh.v1.KeptCallIds
+	(*CancelCallRequest)(nil),          // 69: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 70: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 71: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 72: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 73: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 74: crdtmesh.v1.KeptCallsChanged
+	(*CancelCallResponse)(nil),         // 75: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 76: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	53, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	55, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	2,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
-	48, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	53, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	50, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
+	55, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	54, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	55, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	56, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	56, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	57, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	58, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	10, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	7,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	6,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
 	28, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	57, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	58, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	59, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	60, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	8,  // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	9,  // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	59, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	59, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	60, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	61, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	61, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	62, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
 	13, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	12, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	49, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	53, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	61, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	51, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	55, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	63, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
 	14, // 28: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	57, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	62, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	62, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	59, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	59, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	50, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	51, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	59, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	64, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	64, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	61, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	61, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	52, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	53, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
 	16, // 36: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	55, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	59, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	52, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	53, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	53, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	59, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	53, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	57, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	61, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	54, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	55, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	55, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	61, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	55, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
 	26, // 44: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	53, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	55, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
 	27, // 46: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
 	6,  // 47: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	53, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	59, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	55, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	61, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
 	4,  // 50: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	53, // 51: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	53, // 52: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	55, // 51: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	55, // 52: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
 	35, // 53: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
 	9,  // 54: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	59, // 55: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	59, // 56: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	61, // 55: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	61, // 56: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
 	39, // 57: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	59, // 58: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	59, // 59: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	53, // 60: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	61, // 58: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	61, // 59: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	55, // 60: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
 	40, // 61: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	47, // 62: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	53, // 63: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	56, // 64: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	63, // 65: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	64, // 66: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	18, // 67: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	20, // 68: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	22, // 69: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	36, // 70: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	38, // 71: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	41, // 72: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	43, // 73: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	64, // 74: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 75: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	24, // 76: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	33, // 77: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	31, // 78: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	29, // 79: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	45, // 80: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	65, // 81: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	66, // 82: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	66, // 83: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	67, // 84: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	68, // 85: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	5,  // 86: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	60, // 87: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	69, // 88: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	70, // 89: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 90: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 91: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 92: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	37, // 93: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	40, // 94: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	42, // 95: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	44, // 96: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	70, // 97: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 98: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 99: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	34, // 100: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	32, // 101: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	30, // 102: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	46, // 103: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	71, // 104: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	72, // 105: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	72, // 106: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	73, // 107: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	74, // 108: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	11, // 109: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	87, // [87:110] is the sub-list for method output_type
-	64, // [64:87] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	46, // 62: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	55, // 63: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	61, // 64: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	49, // 65: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	55, // 66: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	58, // 67: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	65, // 68: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	66, // 69: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	18, // 70: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	20, // 71: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	22, // 72: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	36, // 73: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	38, // 74: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	41, // 75: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	43, // 76: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	66, // 77: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 78: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	24, // 79: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	33, // 80: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	31, // 81: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	29, // 82: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	47, // 83: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	67, // 84: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	68, // 85: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	68, // 86: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	69, // 87: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	70, // 88: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	58, // 89: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	5,  // 90: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	62, // 91: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	71, // 92: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	72, // 93: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	19, // 94: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	21, // 95: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	23, // 96: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	37, // 97: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	40, // 98: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	42, // 99: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	44, // 100: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	72, // 101: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	3,  // 102: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	25, // 103: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	34, // 104: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	32, // 105: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	30, // 106: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	48, // 107: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	73, // 108: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	74, // 109: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	74, // 110: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	75, // 111: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	76, // 112: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	45, // 113: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	11, // 114: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	91, // [91:115] is the sub-list for method output_type
+	67, // [67:91] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -4164,7 +4346,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

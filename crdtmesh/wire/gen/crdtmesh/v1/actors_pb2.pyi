@@ -169,23 +169,25 @@ class HistoryBeginning(_message.Message):
     def __init__(self, place: _Optional[int] = ..., state: _Optional[_Union[_any_pb2.Any, _Mapping]] = ...) -> None: ...
 
 class TurnFailure(_message.Message):
-    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final")
+    __slots__ = ("turn", "message", "unknown_action", "refusal", "traceback", "is_final", "is_unreadable")
     TURN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_ACTION_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
     TRACEBACK_FIELD_NUMBER: _ClassVar[int]
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
+    IS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
     turn: int
     message: str
     unknown_action: bool
     refusal: str
     traceback: str
     is_final: bool
-    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ...) -> None: ...
+    is_unreadable: bool
+    def __init__(self, turn: _Optional[int] = ..., message: _Optional[str] = ..., unknown_action: _Optional[bool] = ..., refusal: _Optional[str] = ..., traceback: _Optional[str] = ..., is_final: _Optional[bool] = ..., is_unreadable: _Optional[bool] = ...) -> None: ...
 
 class TurnBatch(_message.Message):
-    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down")
+    __slots__ = ("registered", "bindings", "states", "turn", "actor", "action", "type_url", "payload", "timeout_ms", "extras", "cancelled", "released", "is_conflict", "notices", "left", "node", "shutting_down", "knows_renames")
     REGISTERED_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +205,7 @@ class TurnBatch(_message.Message):
     LEFT_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     SHUTTING_DOWN_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_RENAMES_FIELD_NUMBER: _ClassVar[int]
     registered: _protocol_pb2.RegistrationResponse
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
     states: _containers.RepeatedCompositeFieldContainer[StateUpdate]
@@ -220,10 +223,11 @@ class TurnBatch(_message.Message):
     left: bool
     node: str
     shutting_down: bool
-    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ...) -> None: ...
+    knows_renames: bool
+    def __init__(self, registered: _Optional[_Union[_protocol_pb2.RegistrationResponse, _Mapping]] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., states: _Optional[_Iterable[_Union[StateUpdate, _Mapping]]] = ..., turn: _Optional[_Iterable[int]] = ..., actor: _Optional[_Iterable[int]] = ..., action: _Optional[_Iterable[int]] = ..., type_url: _Optional[_Iterable[int]] = ..., payload: _Optional[_Iterable[bytes]] = ..., timeout_ms: _Optional[_Iterable[int]] = ..., extras: _Optional[_Iterable[_Union[TurnExtra, _Mapping]]] = ..., cancelled: _Optional[_Iterable[int]] = ..., released: _Optional[_Iterable[int]] = ..., is_conflict: _Optional[bool] = ..., notices: _Optional[_Iterable[str]] = ..., left: _Optional[bool] = ..., node: _Optional[str] = ..., shutting_down: _Optional[bool] = ..., knows_renames: _Optional[bool] = ...) -> None: ...
 
 class TurnExtra(_message.Message):
-    __slots__ = ("turn", "metadata", "caller")
+    __slots__ = ("turn", "metadata", "caller", "is_queued")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -234,10 +238,12 @@ class TurnExtra(_message.Message):
     TURN_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
+    IS_QUEUED_FIELD_NUMBER: _ClassVar[int]
     turn: int
     metadata: _containers.ScalarMap[str, str]
     caller: _actor_pb2.ActorId
-    def __init__(self, turn: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., caller: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ...) -> None: ...
+    is_queued: bool
+    def __init__(self, turn: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., caller: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., is_queued: _Optional[bool] = ...) -> None: ...
 
 class StateUpdate(_message.Message):
     __slots__ = ("actor", "value", "set", "opaque")
@@ -615,6 +621,28 @@ class UnsubscribeResponse(_message.Message):
     FOUND_FIELD_NUMBER: _ClassVar[int]
     found: bool
     def __init__(self, found: _Optional[bool] = ...) -> None: ...
+
+class ReleasePage(_message.Message):
+    __slots__ = ("refusals", "items")
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    refusals: _containers.RepeatedScalarFieldContainer[str]
+    items: _containers.RepeatedCompositeFieldContainer[StoredItem]
+    def __init__(self, refusals: _Optional[_Iterable[str]] = ..., items: _Optional[_Iterable[_Union[StoredItem, _Mapping]]] = ...) -> None: ...
+
+class StoredItem(_message.Message):
+    __slots__ = ("kind", "actor", "action", "value", "data_type")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    DATA_TYPE_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    actor: _actor_pb2.ActorId
+    action: str
+    value: _any_pb2.Any
+    data_type: str
+    def __init__(self, kind: _Optional[str] = ..., actor: _Optional[_Union[_actor_pb2.ActorId, _Mapping]] = ..., action: _Optional[str] = ..., value: _Optional[_Union[_any_pb2.Any, _Mapping]] = ..., data_type: _Optional[str] = ...) -> None: ...
 
 class ListCallsRequest(_message.Message):
     __slots__ = ("limit",)

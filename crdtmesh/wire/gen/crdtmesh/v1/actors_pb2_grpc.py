@@ -146,6 +146,11 @@ class ActorsStub:
                 request_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleResponse.FromString,
                 _registered_method=True)
+        self.CheckRelease = channel.unary_stream(
+                '/crdtmesh.v1.Actors/CheckRelease',
+                request_serializer=spawn_dot_actors_dot_protocol__pb2.RegistrationRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_actors__pb2.ReleasePage.FromString,
+                _registered_method=True)
 
 
 class ActorsServicer:
@@ -329,6 +334,14 @@ class ActorsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckRelease(self, request, context):
+        """Tries a registration without making it, and streams the system's states and queued work, so that the caller can
+        test whether a new release reads them. Nothing is changed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ActorsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -441,6 +454,11 @@ def add_ActorsServicer_to_server(servicer, server):
                     servicer.Schedule,
                     request_deserializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleResponse.SerializeToString,
+            ),
+            'CheckRelease': grpc.unary_stream_rpc_method_handler(
+                    servicer.CheckRelease,
+                    request_deserializer=spawn_dot_actors_dot_protocol__pb2.RegistrationRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_actors__pb2.ReleasePage.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1037,6 +1055,33 @@ class Actors:
             '/crdtmesh.v1.Actors/Schedule',
             crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleRequest.SerializeToString,
             crdtmesh_dot_v1_dot_kept__calls__pb2.ScheduleResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckRelease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/crdtmesh.v1.Actors/CheckRelease',
+            spawn_dot_actors_dot_protocol__pb2.RegistrationRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_actors__pb2.ReleasePage.FromString,
             options,
             channel_credentials,
             insecure,
