@@ -7,6 +7,7 @@ empty node next to a real node with these keys, and reports keys per second from
 entries. The digests must then be equal, and each shard must have arrived in one stream. `spread` simulates 15 nodes
 with a total of 10,000 updates per second, links of 0.5 to 2 ms and disks of 0.5 to 5 ms, and measures the time until
 the last node has an update. `spread_copies` is how often each node receives an event.
+`written_memory_bytes` is described in `written_keys`.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from typing import Any, Final
 
 import grpc
 
+from benchmarks import written_keys
 from benchmarks.harness import Options, Side, compare_sides, progress
 from benchmarks.load import Job, run_client, run_loop, verify
 from benchmarks.measures import Line, Sample, percentile
@@ -41,7 +43,15 @@ from crdtmesh.replication.state.shard import Shard
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import StatusRequest, StatusResponse
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2_grpc import ClusterStub
 
-CASES: Final = ("restart", "restart_memory_bytes", "first_use", "join", "spread", "spread_copies")
+CASES: Final = (
+    "restart",
+    "restart_memory_bytes",
+    "first_use",
+    "join",
+    "written_memory_bytes",
+    "spread",
+    "spread_copies",
+)
 
 SYSTEM: Final = "shop"
 CLUSTER: Final = "benchmarks"
@@ -81,6 +91,8 @@ def run(children: Children, options: Options) -> Iterator[Line]:
                 yield from _loaded(children, options, case, folder)
         if options.wants("join"):
             yield _joined(children, options, folder)
+    if options.wants("written_memory_bytes"):
+        yield from written_keys.measure(children, options.keys)
     if options.wants("spread") or options.wants("spread_copies"):
         yield from _spread(options)
 

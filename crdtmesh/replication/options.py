@@ -121,6 +121,9 @@ RECENT_BYTES_MAX: Final = 4 * 1024 * 1024
 # Memory for the change history that `Replica.changes` returns: about 10,000 small changes over all entries.
 CHANGES_BYTES_MAX: Final = 8 * 1024 * 1024
 
+# Small entries that stay decoded. At about 1.2 kB each, they take 40 MB.
+DECODED_ENTRIES_MAX: Final = 32_768
+
 DIGEST_BYTES: Final = 16
 
 
@@ -156,6 +159,7 @@ class ReplicationOptions:
         checkpoint_slice_entries: entries that a checkpoint encodes per flush, which bounds the pause (about 5 µs per
             small entry). Entries that are already encoded do not count.
         checkpoint_slice_bytes: encoded bytes that a checkpoint writes per flush.
+        decoded_entries_max: small entries that stay decoded in memory. The others are kept as encoded rows.
         index_runs_max: limit on the dot ranges in one shard's index from dots to entries, at 20 bytes each. Above it,
             the index is trimmed even if a peer still lacks the events. Such a peer then needs a shard transfer.
         index_age_ns: events older than this are also trimmed even if a peer still lacks them.
@@ -197,6 +201,7 @@ class ReplicationOptions:
     checkpoint_log_rows: int = 5_000
     checkpoint_slice_entries: int = 256
     checkpoint_slice_bytes: int = 256 * 1024
+    decoded_entries_max: int = DECODED_ENTRIES_MAX
     index_runs_max: int = 1_000_000
     index_age_ns: int = 3600 * SECOND_NS
     trim_interval_ns: int = 10 * SECOND_NS
@@ -229,6 +234,7 @@ class ReplicationOptions:
             "checkpoint_log_rows",
             "checkpoint_slice_entries",
             "checkpoint_slice_bytes",
+            "decoded_entries_max",
             "index_runs_max",
             "index_age_ns",
             "trim_interval_ns",

@@ -584,7 +584,9 @@ class Replica:
 
     def read(self, key: EntryKey) -> EntryView | None:
         """Returns the entry, or None if it has no state or has expired."""
-        return self._systems.read(key)
+        systems = self._systems
+        # Only `take_outgoing` makes room for decoded entries, and any number of reads may come before it.
+        return systems.read(key) if systems.decoded.room >= 0 else systems.peek(key)
 
     def remove_with(self, companions_of: Callable[[EntryKey], Sequence[EntryKey]]) -> None:
         """Registers a function that returns the keys of the hidden entries to remove along with an expired entry."""
@@ -773,6 +775,8 @@ class Replica:
                 if part in kernel.due:
                     kernel.due.remove(part)
                     flush()
+        if self._systems.decoded.room < 0:
+            self._systems.decoded.pack_cold()
         payloads = kernel.outbox.take(kernel.tick_ns)
         if not payloads and (due_ns := kernel.outbox.due_ns) is not None:
             kernel.timers.arm_by((Timer.PUSH, None), due_ns)

@@ -184,7 +184,7 @@ def _faults(rng: random.Random, faulty_ns: int) -> FaultPlan:
 
 
 def _replication(rng: random.Random, nodes: int) -> ReplicationOptions:
-    return ReplicationOptions(
+    options = ReplicationOptions(
         shards=rng.choice((1, 2, 16)),
         repair_chunk_bytes=rng.choice((1, 1, 192 * 1024)),
         repair_chunks_in_flight=rng.choice((1, 4)),
@@ -199,6 +199,8 @@ def _replication(rng: random.Random, nodes: int) -> ReplicationOptions:
         push_interval_ns=rng.choice((0, 0, 0, 0, 0, 0, 200, 1000)) * MILLISECOND_NS,
         push_tree=rng.random() < 0.7,
     )
+    # Half of the runs pack nearly every entry as soon as it is idle.
+    return replace(options, decoded_entries_max=4) if options.repair_chunks_in_flight == 1 else options
 
 
 def _durability(rng: random.Random) -> tuple[tuple[str, int], ...]:

@@ -41,7 +41,7 @@ from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import large_pieces
 from crdtmesh.replication.state.offloaded_rows import OffloadedRow
-from crdtmesh.replication.state.rows import write_row
+from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, write_row
 from crdtmesh.replication.state.shard import Shard
 
 CLOCK_KEY: Final = b"C"
@@ -51,11 +51,6 @@ ENTRY_KIND: Final = b"e"
 PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
 SHARD_KIND: Final = b"s"
-
-# After a checkpoint, a job entry up to this size stays in memory only in encoded form, which takes a quarter of the
-# space. That pays because most jobs are waiting or have ended. Larger entries stay decoded, because they are mostly
-# payload and a thread may be working on them.
-_REPACKED_BYTES_MAX: Final = 4_096
 
 # Dot ranges per row of the dot-to-entry index. At about 6 bytes each, a row is at most about 400 kB.
 _INDEX_ROW_RUNS: Final = 65_536
@@ -301,18 +296,24 @@ def entry_records(shard: Shard, entry: Entry, shards: int) -> Iterator[StateReco
     """Yields the records that store an entry, and updates `entry.size_bytes`.
 
     The records are its row and, for a Yjs document, the added and deleted rows of its large updates. A small job entry
-    is then replaced in memory by its row (`EntryTable.repack`).
+    is then replaced in memory by its row (`EntryTable.repack`), because most jobs are waiting or have ended.
     """
     large = large_pieces(entry)
     store = entry.data_type.restrict(entry.store, lambda dot: dot not in large) if large else entry.store
     data = entry.row or write_row(entry.name, entry.data_type, store, shard.table)
-    entry.size_bytes = len(data) + sum(map(len, large.values()))
-    entry.row = data if entry.needs_hashing and len(data) > _KEPT_ROW_BYTES_MIN and not large else b""
+    entry.size_bytes = size = len(data)
     entry.is_untouched = False
     yield StateRecord(_row_key(ENTRY_KIND, shard, shards, entry.number), data)
-    yield from _piece_records(shard, entry.number, large, shards)
-    if len(data) <= _REPACKED_BYTES_MAX and shard.system == MESH_SYSTEM and entry.name.key.startswith(JOB_PREFIX):
-        shard.entries.repack(entry, data)
+    if large or entry.number in shard.entries.piece_rows:
+        entry.size_bytes += sum(map(len, large.values()))
+        yield from _piece_records(shard, entry.number, large, shards)
+    entry.row = b"" if large else data
+    if shard.system == MESH_SYSTEM and entry.name.key.startswith(JOB_PREFIX):
+        shard.entries.repack(entry)
+    else:
+        shard.entries.track(entry)
+    if size > CACHED_ROW_BYTES_MAX and not (entry.needs_hashing and size > _KEPT_ROW_BYTES_MIN):
+        entry.row = b""
 
 
 def _piece_records(shard: Shard, number: int, large: dict[Dot, bytes], shards: int) -> Iterator[StateRecord]:

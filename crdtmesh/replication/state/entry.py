@@ -61,11 +61,12 @@ class Entry:
         needs_hashing: True if the entry changed since it was last hashed for comparison with peers (`fingerprints`).
         is_untouched: True if the entry was never written and has no row on disk, so that it can simply be dropped.
         is_over_soft_limit: True if the entry has passed the soft size limit and this was reported.
+        is_used: True if the entry was looked up since `decoded_entries` last considered packing it.
         is_hidden: True if the entry has expired and awaits removal. Readers do not see it.
         open_snapshot: the snapshot of the running turn, if any.
         changes: the log in which `recent_changes` records the entry's changes, if any.
-        row: the entry's cached encoding for the disk, or empty. It is dropped when the entry changes, or when it has
-            been both checkpointed and hashed.
+        row: the entry's cached encoding for the disk, or empty. It is dropped when the entry changes. A large row is
+            also dropped when it has been both checkpointed and hashed.
     """
 
     __slots__ = (
@@ -75,6 +76,7 @@ class Entry:
         "is_hidden",
         "is_over_soft_limit",
         "is_untouched",
+        "is_used",
         "key",
         "name",
         "needs_hashing",
@@ -99,6 +101,7 @@ class Entry:
         self.is_over_soft_limit = False
         self.needs_hashing = False
         self.is_untouched = True
+        self.is_used = False
         self.open_snapshot: Snapshot | None = None
         self.changes: Any = None
         self.row = b""

@@ -2,9 +2,10 @@
 
 An entry that was loaded from disk stays *packed*, that is, kept as its encoded row, until it is first used. Most
 entries of a large node are never read, and decoding one takes thirty times as long as loading its row, and three times
-the memory.
+the memory. An entry that is no longer used is packed again (`decoded_entries`).
 """
 
+from array import array
 from bisect import bisect_left
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
@@ -18,15 +19,19 @@ from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.persistence.errors import CorruptRecord
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.levels import MESH_SYSTEM, VOTERS_PREFIX, VOTERS_TYPE
-from crdtmesh.replication.options import ENTRIES_PER_SHARD_MAX
+from crdtmesh.replication.options import DECODED_ENTRIES_MAX, ENTRIES_PER_SHARD_MAX
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.events import AnyType, EntryName
-from crdtmesh.replication.state.large_pieces import with_pieces
+from crdtmesh.replication.state.large_pieces import DOCUMENT_TYPE, with_pieces
 from crdtmesh.replication.state.packed_entry import PackedEntry
-from crdtmesh.replication.state.rows import is_bottom_in, name_in, names_in, read_row
+from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, is_bottom_in, name_in, names_in, read_row, write_row
 
 _NOTHING: Final[Mapping[bytes, int]] = MappingProxyType({})
+
+# Larger entries stay decoded, because they are mostly payload, and encoding a batch of them would stall the loop.
+_REPACKED_BYTES_MAX: Final = 4_096
 
 
 class EntryTable:
@@ -38,6 +43,7 @@ class EntryTable:
 
     Args:
         table: the replica ids of the shard's dots.
+        decoded: the replica's budget for decoded entries.
 
     Attributes:
         piece_rows: for each entry number, the dots of the large Yjs updates that have their own rows on disk
@@ -46,22 +52,24 @@ class EntryTable:
 
     __slots__ = (
         "_by_type",
+        "_decoded",
         "_dropped",
         "_free",
         "_numbered",
         "_orders",
         "_pieces",
         "_removals",
-        "_repacked",
         "_returned",
         "_system",
         "_table",
         "_version",
+        "_versions",
         "_voter_lists",
         "piece_rows",
     )
 
-    def __init__(self, system: str, table: ReplicaTable) -> None:
+    def __init__(self, system: str, table: ReplicaTable, decoded: DecodedEntries | None = None) -> None:
+        self._decoded = DecodedEntries(DECODED_ENTRIES_MAX) if decoded is None else decoded
         self._system = system
         self._table = table
         # `_by_type` maps type and key to the entry number; a flat map with tuple keys would take 72 bytes more per
@@ -74,8 +82,8 @@ class EntryTable:
         self._pieces: dict[int, dict[Dot, bytes]] = {}
         self.piece_rows: dict[int, set[Dot]] = {}
         # The versions of entries that `repack` turned back into rows, by entry number. Decoding restores the version,
-        # because restarting at 1 would give two different states the same version.
-        self._repacked: dict[int, int] = {}
+        # because restarting at 1 would give two different states the same version. Other rows have version 1.
+        self._versions = array("Q")
         # Numbers of the entries that `voter_lists` yields. Cached because every quorum operation may need them.
         self._voter_lists: set[int] = set()
         self._free: list[int] = []
@@ -123,7 +131,7 @@ class EntryTable:
     def find(self, name: tuple[str, str]) -> Entry | None:
         """Returns the entry with this name, which may be empty, or None.
 
-        An encoded row is decoded and stays decoded.
+        An encoded row is decoded, and stays decoded while it is in use.
         """
         # `_number_of` and `numbered` are inlined, because every update comes here several times on every node.
         numbers = self._by_type.get(name[1])
@@ -131,7 +139,10 @@ class EntryTable:
         if number is None:
             return None
         entry = self._numbered[number]
-        return entry if isinstance(entry, Entry) else self.numbered(number)
+        if type(entry) is Entry:
+            entry.is_used = True
+            return entry
+        return self.numbered(number)
 
     def _number_of(self, name: tuple[str, str]) -> int | None:
         numbers = self._by_type.get(name[1])
@@ -140,13 +151,13 @@ class EntryTable:
     def numbered(self, number: int) -> Entry | None:
         """Returns the entry with this number, or None if it was dropped.
 
-        An encoded row is decoded and stays decoded.
+        An encoded row is decoded, and stays decoded while it is in use.
         """
         entry = self._numbered[number]
         if type(entry) is bytes:
             entry = self._numbered[number] = self._unpacked(number, entry)
             self._pieces.pop(number, None)
-            self._repacked.pop(number, None)
+            self.track(entry)
         return entry  # type: ignore[return-value]  # it was decoded if it was bytes
 
     def name_of(self, number: int) -> tuple[str, str]:
@@ -169,7 +180,7 @@ class EntryTable:
             return None
         row = self.packed(number)
         if row is not None:
-            version = self._repacked.get(number, 1)
+            version = self._version_of(number)
             return None if is_bottom_in(row) else PackedEntry(key, row, version, partial(self._unpacked, number, row))
         entry = self.peek(number)
         return None if entry is None or entry.is_bottom else entry
@@ -179,15 +190,34 @@ class EntryTable:
         entry = self._numbered[number]
         return entry if type(entry) is bytes and number not in self._pieces else None
 
-    def repack(self, entry: Entry, row: bytes) -> None:
-        """Replaces a decoded entry by `row`, its current and complete encoding, to save memory.
+    def track(self, entry: Entry) -> None:
+        """Counts a decoded entry toward the budget, so that it is packed once it is cold."""
+        decoded = self._decoded
+        if entry not in decoded.queue:
+            decoded.queue[entry] = self.repack
+            decoded.room -= 1
 
-        Does nothing if the entry is dirty, expired, empty, recently recreated, or has an open snapshot.
+    def repack(self, entry: Entry) -> None:
+        """Replaces a small decoded entry by its row, to save memory. If it is dirty, a checkpoint writes that row.
+
+        Does nothing if the entry is large, expired, empty, recently recreated, a Yjs document, or has an open snapshot.
+        The checkpoint that follows its next change tracks it again.
         """
-        is_busy = entry.is_dirty or entry.is_hidden or entry.is_bottom or entry.open_snapshot is not None
-        if not is_busy and entry.name not in self._returned and self._numbered[entry.number] is entry:
-            self._numbered[entry.number] = row
-            self._repacked[entry.number] = entry.version
+        number = entry.number
+        if entry.size_bytes > _REPACKED_BYTES_MAX or entry.name.type_name == DOCUMENT_TYPE:
+            return
+        is_busy = entry.is_hidden or entry.open_snapshot is not None or entry.name in self._returned
+        if is_busy or self._numbered[number] is not entry or entry.data_type.is_bottom(entry.store):
+            return
+        self._numbered[number] = entry.row or write_row(entry.name, entry.data_type, entry.store, self._table)
+        if number >= len(self._versions):
+            self._versions.extend([1] * (len(self._numbered) - len(self._versions)))
+        self._versions[number] = entry.version
+        if entry in self._decoded.queue:
+            del self._decoded.queue[entry]
+
+    def _version_of(self, number: int) -> int:
+        return self._versions[number] if number < len(self._versions) else 1
 
     def is_taken(self, number: int) -> bool:
         """Returns True if an entry has this number."""
@@ -209,11 +239,13 @@ class EntryTable:
             # Raise a storage error, so that a peer whose message touched the entry is not blamed.
             raise CorruptRecord(f"the row of entry {number} can't be read: {error}; restore a backup") from error
         entry = Entry(self._system, row.name, number, row.data_type)
-        entry.store, entry.size_bytes, entry.version = row.store, len(data), self._repacked.get(number, 1)
+        entry.store, entry.size_bytes, entry.version = row.store, len(data), self._version_of(number)
         pieces = self._pieces.get(number)
         if pieces is not None:
             entry.store = with_pieces(row.store, pieces, self._table)
             entry.size_bytes += sum(map(len, pieces.values()))
+        elif entry.size_bytes <= CACHED_ROW_BYTES_MAX:
+            entry.row = data
         return entry
 
     def make(self, name: EntryName, data_type: AnyType) -> Entry:
@@ -231,14 +263,15 @@ class EntryTable:
         entry.version = self._version
         self._take(name, entry.number)
         self._numbered[entry.number] = entry
-        if self._dropped.pop(name, None) is not None:
+        self.track(entry)
+        if name in self._dropped:
+            del self._dropped[name]
             self._returned[name] = entry
         return entry
 
     def _number_for(self, name: EntryName) -> int:
-        number = self._dropped.get(name)
-        if number is not None:
-            return number
+        if name in self._dropped:
+            return self._dropped[name]
         if self._free:
             return self._free.pop()
         number = len(self._numbered)
@@ -340,11 +373,10 @@ class EntryTable:
 
     def _take(self, name: tuple[str, str], number: int) -> None:
         key, type_name = name
-        numbers = self._by_type.get(type_name)
-        if numbers is None:
-            numbers = self._by_type[type_name] = {}
-        numbers[key.encode()] = number
-        if key.startswith(VOTERS_PREFIX):
+        if type_name not in self._by_type:
+            self._by_type[type_name] = {}
+        self._by_type[type_name][key.encode()] = number
+        if type_name == VOTERS_TYPE and key.startswith(VOTERS_PREFIX):
             self._voter_lists.add(number)
 
     def restored(self) -> None:
@@ -453,6 +485,7 @@ class EntryTable:
 
     def _remove(self, entry: Entry) -> None:
         del self._by_type[entry.name.type_name][entry.name.key.encode()]
+        self._decoded.queue.pop(entry, None)
         self._removals += 1
         self._voter_lists.discard(entry.number)
         self._numbered[entry.number] = None

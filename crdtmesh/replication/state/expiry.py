@@ -157,6 +157,8 @@ class Expiry:
                 companion = shard.entries.numbered(number)
                 if companion is not None:
                     self.on_changed(companion)
+                if self._systems.decoded.room < 0:
+                    self._systems.decoded.pack_cold()
 
     def on_changed(self, companion: Entry) -> None:
         """Updates the expiry schedule after an entry has changed.

@@ -18,7 +18,7 @@ from crdtmesh.replication.options import BUCKETS
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.entry_table import EntryTable
 from crdtmesh.replication.state.offloaded_rows import OffloadedRow, OffloadedRows
-from crdtmesh.replication.state.rows import canonical_in
+from crdtmesh.replication.state.rows import CACHED_ROW_BYTES_MAX, canonical_in
 from crdtmesh.replication.state.unknown_types import canonical
 
 HASH_BYTES: Final = 16
@@ -64,6 +64,7 @@ class Fingerprints:
         "_bucket_hashes",
         "_buckets",
         "_entries",
+        "_marks_left",
         "_offloaded_rows",
         "_prints",
         "_table",
@@ -86,12 +87,19 @@ class Fingerprints:
         # this.
         self._entries = entries
         self._unhashed = [number for _, number in entries.names()]
+        # An entry loses `needs_hashing` when it is packed, so it can be listed again. Duplicates are removed after this
+        # many additions, because a node without peers never hashes, and its list would grow forever.
+        self._marks_left = BUCKETS
 
     def changed(self, entry: Entry) -> None:
-        """Marks an entry to be hashed again. Complexity: O(1)."""
+        """Marks an entry to be hashed again. Complexity: O(1), amortised."""
         if not entry.needs_hashing:
             entry.needs_hashing = True
             self._unhashed.append(entry.number)
+            self._marks_left -= 1
+            if not self._marks_left:
+                self._unhashed = list(dict.fromkeys(self._unhashed))
+                self._marks_left = BUCKETS + len(self._unhashed)
 
     def added(self, numbers: Iterable[int]) -> None:
         """Marks entries to be hashed that a shard transfer has added as encoded rows."""
@@ -165,7 +173,7 @@ class Fingerprints:
                 self._replace(number, name, _hash_of(name, content))
                 if entry is not None:
                     entry.needs_hashing = False
-                    if not entry.is_dirty:
+                    if not entry.is_dirty and entry.size_bytes > CACHED_ROW_BYTES_MAX:
                         entry.row = b""
                 return 0
             entry = self._entries.peek(number)

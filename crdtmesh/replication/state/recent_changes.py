@@ -12,6 +12,7 @@ when it is full the whole older generation is dropped. This avoids searching for
 disk, so the record starts empty after a restart.
 """
 
+from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
@@ -107,6 +108,14 @@ class _Log:
         return self.size_bytes - _CHANGE_BYTES * len(self.changes)
 
 
+def _empty(logs: Iterable[_Log]) -> None:
+    """Frees the contents of dropped logs, to which their entries still refer (`Entry.changes`)."""
+    for log in logs:
+        log.is_open = False
+        log.changes = []
+        log.store = log.context = log.earlier = None
+
+
 class RecentChanges:
     """A bounded in-memory history of the changes of all entries of a replica, for diagnostics.
 
@@ -166,13 +175,15 @@ class RecentChanges:
 
     def forget(self, key: EntryKey) -> None:
         """Drops the changes of an entry whose state was replaced without a delta."""
-        self._older.pop(key, None)
+        if key in self._older:
+            _empty([self._older.pop(key)])
         log = self._younger.pop(key, None)
         if log is not None:
-            log.is_open = False
             self._younger_bytes -= log.size_bytes + (log.earlier.size_bytes if log.earlier is not None else 0)
+            _empty([log])
 
     def _rotate(self) -> None:
+        _empty(self._older.values())
         for log in self._younger.values():
             log.is_open = False
         self._older, self._younger, self._younger_bytes = self._younger, {}, 0

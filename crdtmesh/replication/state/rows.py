@@ -30,6 +30,9 @@ _SHORT_TEXTS: Final = {0b1010_0000 | size: 1 + size for size in range(32)}
 
 _WRITE_ITEMS: Final = 11
 
+CACHED_ROW_BYTES_MAX: Final = 512
+"""A decoded entry keeps a row up to this size until it changes, so that packing it again needs no encoding."""
+
 
 class Row(NamedTuple):
     """A decoded row. `context` contains the entry's live dots."""

@@ -41,6 +41,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.options import ReplicationOptions
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.dot_index import DotIndex
 from crdtmesh.replication.state.entry import Entry, Snapshot
 from crdtmesh.replication.state.entry_table import EntryTable
@@ -76,6 +77,7 @@ class Shard:
         table: the replica ids of its dots, usually shared by all shards of the system.
         recent: the change history for diagnostics, which records each change before it is made.
         offloaded_rows: encodes large entries for the disk in a worker thread.
+        decoded: the replica's budget for decoded entries.
 
     Attributes:
         applied: the applied set: the events whose effects are all in the entries.
@@ -118,13 +120,14 @@ class Shard:
         table: ReplicaTable | None = None,
         recent: RecentChanges | None = None,
         offloaded_rows: OffloadedRows | None = None,
+        decoded: DecodedEntries | None = None,
     ) -> None:
         self.system: Final = system
         self.number: Final = number
         self.table: Final = ReplicaTable() if table is None else table
         self.applied = CausalContext(self.table)
         self.known = CausalContext(self.table)
-        self.entries = EntryTable(system, self.table)
+        self.entries = EntryTable(system, self.table, decoded)
         self.index = DotIndex()
         self.spans = Spans()
         self.mutation = OwnDots(self.table, clock)

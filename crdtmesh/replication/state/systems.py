@@ -28,6 +28,7 @@ from crdtmesh.replication.options import (
     ReplicationOptions,
 )
 from crdtmesh.replication.outputs import EntryKey, Event
+from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.offloaded_rows import OffloadedRows
 from crdtmesh.replication.state.operation_ids import SEPARATOR
@@ -107,7 +108,7 @@ class System:
         table: the replica ids. The shards share it, so that one message can cover several shards.
     """
 
-    __slots__ = ("_clock", "_keeps_deleted", "_offloaded_rows", "_recent", "_shards", "name", "table")
+    __slots__ = ("_clock", "_decoded", "_keeps_deleted", "_offloaded_rows", "_recent", "_shards", "name", "table")
 
     def __init__(
         self,
@@ -117,12 +118,14 @@ class System:
         recent: RecentChanges,
         offloaded_rows: OffloadedRows,
         *,
+        decoded: DecodedEntries,
         keeps_deleted: bool,
     ) -> None:
         self.name: Final = checked_system(name)
         self.table: Final = ReplicaTable()
         self._clock = clock
         self._recent = recent
+        self._decoded = decoded
         self._offloaded_rows = offloaded_rows
         self._keeps_deleted = keeps_deleted
         self._shards: list[Shard | None] = [None] * shards
@@ -146,6 +149,7 @@ class System:
                 table=self.table,
                 recent=self._recent,
                 offloaded_rows=self._offloaded_rows,
+                decoded=self._decoded,
             )
             shard.mutation.keeps_deleted = self._keeps_deleted
             self._shards[number] = shard
@@ -174,6 +178,7 @@ class Systems:
         clock: the replica's hybrid clock; `renew` replaces it.
         document_bytes_max: the size limit of a Yjs document.
         recent: the in-memory change history of all entries.
+        decoded: the budget for decoded entries.
         offloaded_rows: encodes the rows of large entries in a thread.
     """
 
@@ -183,6 +188,7 @@ class Systems:
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
         self.recent: Final = RecentChanges()
+        self.decoded: Final = DecodedEntries(options.decoded_entries_max)
         self.offloaded_rows: Final = OffloadedRows(options, events)
         self._systems: dict[str, System] = {}
 
@@ -317,7 +323,13 @@ class Systems:
         if found is not None:
             return found
         return System(
-            system, self.shards, self.clock, self.recent, self.offloaded_rows, keeps_deleted=self._keeps_deleted
+            system,
+            self.shards,
+            self.clock,
+            self.recent,
+            self.offloaded_rows,
+            decoded=self.decoded,
+            keeps_deleted=self._keeps_deleted,
         )
 
     def keep(self, system: System) -> None:
