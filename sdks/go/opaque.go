@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -18,14 +19,18 @@ type Opaque[T any] struct {
 	// Tags are strings that are stored with the state.
 	Tags map[string]string
 
+	upcasters  []Upcaster
 	typeURL    string
-	text       []byte
+	text       []byte  // as it is stored
+	known      []byte  // Value before the turn, as this release encodes it
+	before     *record // the structs in Value before the turn; nil unless text has unknown fields
 	tags       map[string]string
-	nextText   []byte
+	nextText   []byte // the changed state, until it is committed
 	isUnloaded bool
 }
 
-// Own makes the state of an actor your own type, such as a struct. It must round-trip through encoding/json.
+// Own makes the state of an actor your own type, such as a struct. It must round-trip through encoding/json: a turn
+// fails if it sets an unexported field that is not tagged `json:"-"`. Stored fields that T lacks are preserved.
 func Own[T any]() *Opaque[T] { return &Opaque[T]{isUnloaded: true} }
 
 func (*Opaque[T]) typeName() string { return "" }
@@ -37,6 +42,10 @@ func (o *Opaque[T]) load(*wire.Data) error {
 func (o *Opaque[T]) change(_, _ []*wire.Data) error { return o.load(nil) }
 
 func (o *Opaque[T]) done() []byte { return nil }
+
+func (o *Opaque[T]) addUpcasters(upcasters []Upcaster) {
+	o.upcasters = append(o.upcasters, upcasters...)
+}
 
 // loadOpaque stores the node's state, which the next turn decodes.
 func (o *Opaque[T]) loadOpaque(state *wire.ActorState) {
@@ -56,29 +65,51 @@ func (o *Opaque[T]) begin() error {
 	if o.Tags == nil {
 		o.Tags = map[string]string{}
 	}
-	if o.typeURL != "" {
-		if !isJSON(o.typeURL) {
-			return fmt.Errorf("the state is a %s, and this SDK reads JSON", o.typeURL)
-		}
-		if err := json.Unmarshal(o.text, &o.Value); err != nil {
-			return fmt.Errorf("the state doesn't fit %T: %w; it was written by another version of the code", o.Value, err)
-		}
+	stored, err := o.decode()
+	if err != nil {
+		return err
 	}
 	// Re-encode for later comparisons, because other code may have encoded an equal state differently.
-	var err error
-	o.text, err = json.Marshal(o.Value)
-	o.isUnloaded = err != nil
-	return err
+	if o.known, err = json.Marshal(&o.Value); err != nil {
+		return err
+	}
+	o.before, o.isUnloaded = nil, false
+	if stored != nil && !bytes.Equal(stored, o.known) {
+		if records := recordsIn(o.Value, o.known, parseJSON(stored, 0)); records.firstUnknown() != "" {
+			o.before = records
+		}
+	}
+	return nil
+}
+
+// decode migrates the stored state and reads it into Value. It returns the migrated JSON, or nil if nothing is stored.
+func (o *Opaque[T]) decode() ([]byte, error) {
+	if o.typeURL == "" {
+		return nil, nil
+	}
+	if !isJSON(o.typeURL) {
+		return nil, fmt.Errorf("the state is a %s, and this SDK reads JSON", o.typeURL)
+	}
+	text, err := migrated(o.typeURL, o.text, o.upcasters)
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &o.Value); err != nil {
+		return nil, fmt.Errorf("the state doesn't fit %T: %w; it was written by another version of the code", o.Value, err)
+	}
+	return text, nil
 }
 
 // left returns the state and tags to send to the node, or nil if the turn changed neither.
 func (o *Opaque[T]) left() (*wire.ActorState, error) {
-	text, err := json.Marshal(o.Value)
+	text, err := json.Marshal(&o.Value) // by pointer, or a field such as a big.Int would be written as {}
+	if err == nil {
+		err = checkParts(reflect.ValueOf(&o.Value), checkStorable)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the state that the handler left has no JSON form: %w", err)
 	}
-	o.nextText = text
-	isSame := bytes.Equal(text, o.text)
+	isSame := bytes.Equal(text, o.known)
 	if isSame && maps.Equal(o.Tags, o.tags) {
 		return nil, nil
 	}
@@ -88,15 +119,25 @@ func (o *Opaque[T]) left() (*wire.ActorState, error) {
 		}
 	}
 	state := &wire.ActorState{Tags: maps.Clone(o.Tags)} // the next turn may change Tags before this answer is sent
-	if !isSame {
-		state.State = &anypb.Any{TypeUrl: jsonType, Value: wrap(text)}
+	if isSame {
+		return state, nil
 	}
+	if o.before != nil {
+		if text, err = withUnknown(o.before, o.Value, text); err != nil {
+			return nil, err
+		}
+	}
+	o.nextText = text
+	state.State = &anypb.Any{TypeUrl: stateTypeURL(len(o.upcasters)), Value: wrap(text)}
 	return state, nil
 }
 
 func (o *Opaque[T]) commit() {
+	o.tags = maps.Clone(o.Tags)
 	if o.nextText != nil {
-		o.typeURL, o.text, o.tags, o.nextText = jsonType, o.nextText, maps.Clone(o.Tags), nil
+		o.typeURL, o.text, o.known = stateTypeURL(len(o.upcasters)), o.nextText, o.nextText
+		o.nextText = nil
+		o.isUnloaded = o.before != nil // the next turn finds the unknown fields in their new places
 	}
 }
 
@@ -105,6 +146,7 @@ func (o *Opaque[T]) rollBack() { o.isUnloaded, o.nextText = true, nil }
 // opaqueState has the methods that the host needs for an Opaque, in addition to those of State.
 type opaqueState interface {
 	loadOpaque(state *wire.ActorState)
+	addUpcasters(upcasters []Upcaster)
 	begin() error
 	left() (*wire.ActorState, error)
 }

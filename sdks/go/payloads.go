@@ -27,8 +27,8 @@ func encodePayload(value any) (string, []byte, error) {
 		data, err := proto.Marshal(found)
 		return "type.googleapis.com/" + string(found.ProtoReflect().Descriptor().FullName()), data, err
 	}
-	text, err := json.Marshal(value)
-	return jsonType, wrap(text), err
+	payload, err := encodeJSON(value)
+	return jsonType, payload, err
 }
 
 // decodePayload decodes an argument or result into target. Without a payload, target is unchanged.
@@ -41,7 +41,8 @@ func decodePayload(typeURL string, payload []byte, target any) error {
 		if err != nil || len(text) == 0 {
 			return err
 		}
-		return json.Unmarshal(text, target)
+		offsets, _ := bytesField(payload, nilsField)
+		return json.Unmarshal(withNils(text, offsets), target)
 	}
 	if found := reflect.ValueOf(target).Elem(); found.Kind() == reflect.Pointer {
 		if message, isMessage := reflect.New(found.Type().Elem()).Interface().(proto.Message); isMessage {
@@ -75,7 +76,9 @@ func wrap(content []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(make([]byte, 0, len(content)+6), 1, protowire.BytesType), content)
 }
 
-func unwrap(data []byte) ([]byte, error) {
+func unwrap(data []byte) ([]byte, error) { return bytesField(data, 1) }
+
+func bytesField(data []byte, wanted protowire.Number) ([]byte, error) {
 	var content []byte
 	for len(data) > 0 {
 		number, kind, size := protowire.ConsumeTag(data)
@@ -83,7 +86,7 @@ func unwrap(data []byte) ([]byte, error) {
 			return nil, protowire.ParseError(size)
 		}
 		data = data[size:]
-		if number == 1 && kind == protowire.BytesType {
+		if number == wanted && kind == protowire.BytesType {
 			content, size = protowire.ConsumeBytes(data)
 		} else {
 			size = protowire.ConsumeFieldValue(number, kind, data)

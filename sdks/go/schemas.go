@@ -124,21 +124,8 @@ func (d definitions) ofStruct(kind reflect.Type) map[string]any {
 
 func (d definitions) object(kind reflect.Type) map[string]any {
 	properties, required := map[string]any{}, []string{}
-	// If several fields have the same name, encoding/json uses the outermost.
-	fields := reflect.VisibleFields(kind)
-	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
-	for _, field := range fields {
-		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-		isPromoted := field.Anonymous && name == "" && isStruct(field.Type) // its fields are listed separately
-		if field.Tag.Get("json") == "-" || !field.IsExported() || isPromoted || isWithinNamed(kind, field.Index) {
-			continue
-		}
-		if name == "" {
-			name = field.Name
-		}
-		if properties[name] != nil {
-			continue
-		}
+	for _, field := range jsonFields(kind) {
+		name, options := field.key, field.options
 		schema := d.of(field.Type)
 		if slices.Contains(strings.Split(options, ","), "string") {
 			schema = map[string]any{"type": "string"}

@@ -16,7 +16,8 @@ export {
   type SendOptions,
   type TicketTerms,
 } from './mesh.js'
-export { Opaque, opaque } from './opaque.js'
+export { Opaque, type OpaqueOptions, opaque } from './opaque.js'
+export type { Upcaster } from './releases.js'
 export type { Retry } from './retry.js'
 export type { ActionTypes } from './schemas.js'
 export { Session } from './session.js'

@@ -1,12 +1,24 @@
 /** Opaque states, which nodes store as uninterpreted JSON. */
 import { create } from '@bufbuild/protobuf'
-import { AnySchema } from '@bufbuild/protobuf/wkt'
-import { decodePayload, encodePayload } from './payloads.js'
+import { type Any, AnySchema } from '@bufbuild/protobuf/wkt'
+import { checkFaithful } from './faithful.js'
+import { decodeDeclared, decodePayload, encodeDeclared, encodePayload, roundedInteger } from './payloads.js'
+import {
+  addDefaults,
+  type Fields,
+  fieldsOf,
+  migrated,
+  stateVersion,
+  Unreadable,
+  type Upcaster,
+  unknownFields,
+  versionedUrl,
+} from './releases.js'
 import { type ActorState, ActorStateSchema } from './wire/spawn/actors/actor_pb.js'
 
 /**
  * A state of your own type. The actor runs on one node at a time. A handler changes `value` and `tags` in place or
- * assigns new values. `value` must round-trip through JSON.
+ * assigns new values. `value` must round-trip through JSON: a turn that leaves a `Map`, a `Date` or the like fails.
  */
 export abstract class Opaque<T> {
   value!: T
@@ -18,6 +30,11 @@ export abstract class Opaque<T> {
   #text = ''
   #tags = ''
   #isLoaded = false
+  #declared: Uint8Array = new Uint8Array() // the encoded names of the fields that this and earlier writers declare
+  #restore: ((value: unknown) => unknown) | undefined // puts back the fields that only other releases declare
+  #rounded: string | undefined // a stored integer that a `number` cannot hold
+
+  protected readonly upcasters: readonly Upcaster[] = []
 
   protected abstract initial(): T
 
@@ -30,31 +47,55 @@ export abstract class Opaque<T> {
   begin(): void {
     if (this.#isLoaded) return
     const held = this.#kept?.state
-    this.value = held?.typeUrl ? (decodePayload(held.typeUrl, held.value) as T) : this.initial()
+    const initial = this.initial()
+    const ours = fieldsOf(initial)
+    this.value = initial
+    this.#rounded = undefined
+    const all = held?.typeUrl ? fieldsOf(ours, this.#read(held, initial)) : ours
+    this.#declared = encodeDeclared(all)
+    this.#restore = unknownFields(this.value, ours, all)
     this.tags = { ...this.#kept?.tags }
     this.commit()
+  }
+
+  /** Reads a stored state into `value`. Returns the fields that its writers declare, if they are known. */
+  #read({ typeUrl, value }: Any, initial: T): Fields | undefined {
+    const version = stateVersion(typeUrl)
+    this.value = migrated(decodePayload(typeUrl, value), version, this.upcasters) as T
+    this.#rounded = roundedInteger(typeUrl, value)
+    const recorded = decodeDeclared(value)
+    const declared = recorded === undefined ? undefined : fieldsOf(recorded)
+    addDefaults(this.value, initial, declared)
+    return version === this.upcasters.length ? declared : undefined
   }
 
   /** Returns the state and tags to send to the node, or `undefined` if the turn changed neither. */
   left(): ActorState | undefined {
     const isSame = JSON.stringify(this.value) === this.#text
+    if (!(this.value instanceof Uint8Array)) checkFaithful(this.value, 'state')
     if (isSame && JSON.stringify(this.tags) === this.#tags) return undefined
     const state = create(ActorStateSchema, { tags: { ...this.tags } }) // the next turn may change `tags` in place
-    if (!isSame) {
-      const [typeUrl, value] = encodePayload(this.value)
-      if (!typeUrl) throw new TypeError('the handler left no state: `value` is undefined')
-      state.state = create(AnySchema, { typeUrl, value })
-    }
+    if (!isSame) state.state = this.#encode()
     this.#next = create(ActorStateSchema, { ...this.#kept, ...state })
     return state
   }
 
+  #encode(): Any {
+    if (this.#rounded) {
+      throw new Unreadable(`the state has the integer ${this.#rounded}, which this host would round; store it as text`)
+    }
+    const [typeUrl, payload] = encodePayload(this.#restore ? this.#restore(this.value) : this.value)
+    if (!typeUrl) throw new TypeError('the handler left no state: `value` is undefined')
+    const value = this.value instanceof Uint8Array ? payload : Buffer.concat([payload, this.#declared])
+    return create(AnySchema, { typeUrl: versionedUrl(typeUrl, this.upcasters.length), value })
+  }
+
   commit(): void {
+    this.#isLoaded = !(this.#next && this.#restore) // `value` may lack fields that were put back
     this.#kept = this.#next ?? this.#kept
     this.#next = undefined
     this.#text = JSON.stringify(this.value)
     this.#tags = JSON.stringify(this.tags)
-    this.#isLoaded = true
   }
 
   rollBack(): void {
@@ -67,9 +108,27 @@ export abstract class Opaque<T> {
   }
 }
 
-/** Makes the state of an actor your own type: `actor('cart', opaque((): Cart => ({ items: {} })), ...)`. */
-export function opaque<T>(initial: () => T): new () => Opaque<T> {
+export interface OpaqueOptions {
+  /**
+   * The migrations of the state, oldest first. When the actor is activated, its state goes through those that it has
+   * not passed yet. The result is stored with the next change, and hosts with fewer migrations then refuse it. Append a
+   * function for each migration, and never remove one. If one throws, the turn fails and the state is unchanged.
+   */
+  upcast?: Upcaster | readonly Upcaster[]
+}
+
+/**
+ * Makes the state of an actor your own type: `actor('cart', opaque((): Cart => ({ items: {} })), ...)`. A field that is
+ * added to the initial state is also added to stored states.
+ */
+export function opaque<T>(initial: () => T, { upcast = [] }: OpaqueOptions = {}): new () => Opaque<T> {
+  const upcasters = [upcast].flat()
+  if (!upcasters.every((each) => typeof each === 'function')) {
+    throw new TypeError('upcast: expected a function or a list of functions')
+  }
   return class extends Opaque<T> {
+    protected override readonly upcasters = upcasters
+
     protected initial(): T {
       return initial()
     }

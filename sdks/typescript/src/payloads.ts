@@ -1,5 +1,6 @@
 /** Arguments and answers: JSON text, bytes, or nothing. */
-import { BinaryReader } from '@bufbuild/protobuf/wire'
+import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
+import { checkFaithful } from './faithful.js'
 
 const JSON_TYPE = 'type.googleapis.com/spawn.JSONType'
 const BYTES_TYPE = 'type.googleapis.com/google.protobuf.BytesValue'
@@ -8,6 +9,9 @@ const NOTHING = new Uint8Array()
 
 /** The tag of a length-delimited field 1, which is the only field of these messages. */
 const FIELD = 0x0a
+
+/** The field of a stored state that lists the fields that its writers declare; see `releases.ts`. Others skip it. */
+const DECLARED_FIELD = 15
 
 /** Type URL and bytes of a value; `undefined` is no payload. */
 export function encodePayload(value: unknown): [string, Uint8Array] {
@@ -45,6 +49,7 @@ function toJSON(value: unknown): string {
     text = JSON.stringify(value, plain) // usually a bigint; using a replacer takes twice as long
   }
   if (text === undefined) throw new TypeError(`a ${typeof value} has no JSON form`)
+  checkFaithful(value, 'payload')
   return text
 }
 
@@ -59,8 +64,25 @@ export function decodePayload(typeUrl: string, payload: Uint8Array): unknown {
   if (!typeUrl || typeUrl.endsWith('.Noop')) return undefined
   const content = unwrap(payload)
   if (typeUrl.endsWith('JSONType')) return content.length ? fromJSON(textOf(content)) : null
-  if (typeUrl === BYTES_TYPE) return content
+  if (typeUrl.endsWith('/google.protobuf.BytesValue')) return content
   throw new TypeError(`expected JSON or bytes, got a ${typeUrl.split('/').at(-1)}`)
+}
+
+/** Returns the bytes that follow a state's JSON, to record the fields that its writers declare. */
+export function encodeDeclared(fields: object): Uint8Array {
+  return new BinaryWriter().tag(DECLARED_FIELD, WireType.LengthDelimited).string(JSON.stringify(fields)).finish()
+}
+
+/** Returns what `encodeDeclared` has recorded in a stored state, or `undefined`. */
+export function decodeDeclared(payload: Uint8Array): unknown {
+  const content = bytesField(payload, DECLARED_FIELD)
+  return content.length ? JSON.parse(textOf(content)) : undefined
+}
+
+/** Returns the first integer of a payload that decoding rounds, or `undefined`. */
+export function roundedInteger(typeUrl: string, payload: Uint8Array): string | undefined {
+  const text = typeUrl.endsWith('JSONType') ? textOf(unwrap(payload)) : ''
+  return LONG_INTEGER.test(text) ? firstRoundedInteger(text) : undefined
 }
 
 /** Matches if JSON text may have an integer beyond 2^53, which has at least 16 digits. */
@@ -95,11 +117,15 @@ function textOf({ buffer, byteOffset, length }: Uint8Array): string {
 
 function unwrap(data: Uint8Array): Uint8Array {
   if (data[0] === FIELD && data[1] === data.length - 2 && data.length < 0x82) return data.subarray(2) // fast path
+  return bytesField(data, 1)
+}
+
+function bytesField(data: Uint8Array, wanted: number): Uint8Array {
   const reader = new BinaryReader(data)
   let content: Uint8Array = NOTHING
   while (reader.pos < reader.len) {
     const [number, type] = reader.tag()
-    if (number === 1 && type === 2) content = reader.bytes()
+    if (number === wanted && type === 2) content = reader.bytes()
     else reader.skip(type, number)
   }
   return content

@@ -1,0 +1,149 @@
+package crdtmesh
+
+// This file covers the values that encoding/json would change without an error.
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// nilsField is the field of a JSON payload that lists the offsets of the [] and {} that stand for nil. Other languages
+// skip it and get empty collections, while a Go receiver can still tell nil from empty.
+const nilsField = 14
+
+// exactFloatMax is the largest integer up to which a float64 holds every integer.
+const exactFloatMax = 1 << 53
+
+// encodeJSON returns the payload for an argument or result.
+func encodeJSON(value any) ([]byte, error) {
+	text, err := json.Marshal(value)
+	if err == nil && bytes.Contains(text, []byte(`\ufffd`)) {
+		err = checkParts(reflect.ValueOf(value), checkText)
+	}
+	if err != nil || !bytes.Contains(text, []byte("null")) {
+		return wrap(text), err
+	}
+	nils := nilCollections(nil, reflect.ValueOf(value), parseJSON(text, 0))
+	payload := wrap(spliced(text, nils))
+	if len(nils) == 0 {
+		return payload, nil
+	}
+	var offsets []byte
+	for i, each := range nils {
+		offsets = protowire.AppendVarint(offsets, uint64(each.start-i*(len("null")-len("[]"))))
+	}
+	return protowire.AppendBytes(protowire.AppendTag(payload, nilsField, protowire.BytesType), offsets), nil
+}
+
+// nilCollections appends the splices that replace the null of each nil slice and map with an empty one.
+func nilCollections(found []splice, value reflect.Value, node *jsonNode) []splice {
+	value = concrete(value)
+	switch {
+	case node == nil || !value.IsValid() || hasOwnFormat(value.Type()) || isBytes(value.Type()):
+		return found
+	case value.Kind() == reflect.Slice && value.IsNil():
+		return append(found, splice{node.start, node.end(), "[]"})
+	case value.Kind() == reflect.Map && value.IsNil():
+		return append(found, splice{node.start, node.end(), "{}"})
+	}
+	for key, part := range partsOf(value) {
+		found = nilCollections(found, part, node.child(key))
+	}
+	return found
+}
+
+// withNils undoes the replacements of encodeJSON. It returns the text unchanged if the offsets do not fit it.
+func withNils(text, offsets []byte) []byte {
+	var nils []splice
+	for end := 0; len(offsets) > 0; {
+		offset, size := protowire.ConsumeVarint(offsets)
+		if size < 0 || offset < uint64(end) || offset >= uint64(len(text)) {
+			return text
+		}
+		if !bytes.HasPrefix(text[offset:], []byte("[]")) && !bytes.HasPrefix(text[offset:], []byte("{}")) {
+			return text
+		}
+		end = int(offset) + len("[]")
+		nils = append(nils, splice{int(offset), end, "null"})
+		offsets = offsets[size:]
+	}
+	if nils == nil {
+		return text
+	}
+	return spliced(text, nils)
+}
+
+// checkParts applies a check to a value and everything in it, except for types with their own JSON format.
+func checkParts(value reflect.Value, check func(reflect.Value) error) error {
+	if !value.IsValid() || hasOwnFormat(value.Type()) {
+		return nil
+	}
+	if err := check(value); err == errSkipParts {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
+		return checkParts(value.Elem(), check)
+	}
+	for key, part := range partsOf(value) {
+		if !utf8.ValidString(key) {
+			return fmt.Errorf("the key %.64q is not UTF-8", key)
+		}
+		if err := checkParts(part, check); err != nil {
+			return fmt.Errorf("%.64s: %w", key, err)
+		}
+	}
+	return nil
+}
+
+// errSkipParts makes checkParts accept a value without looking into it.
+var errSkipParts = errors.New("skip the parts of this value")
+
+func checkText(value reflect.Value) error {
+	if value.Kind() == reflect.String && !utf8.ValidString(value.String()) {
+		return fmt.Errorf("the string %.64q is not UTF-8; use []byte", value.String())
+	}
+	return nil
+}
+
+// checkStorable refuses a part of a state that would be lost or changed when the state is next loaded.
+func checkStorable(value reflect.Value) error {
+	pointer := reflect.PointerTo(value.Type())
+	switch {
+	case pointer.Implements(unmarshalerType) || pointer.Implements(messageType):
+		return errSkipParts // it may well fill its interfaces and unexported fields
+	case value.Kind() == reflect.Struct:
+		return checkExported(value)
+	case value.Kind() == reflect.Interface && !value.IsNil():
+		held := value.Elem()
+		isLarge := held.CanInt() && (held.Int() > exactFloatMax || held.Int() < -exactFloatMax)
+		if value.NumMethod() > 0 || isLarge || held.CanUint() && held.Uint() > exactFloatMax {
+			return fmt.Errorf("this %v cannot be read back into the type %v; use a concrete type", held.Type(), value.Type())
+		}
+	}
+	return checkText(value)
+}
+
+func checkExported(value reflect.Value) error {
+	for i := range value.NumField() {
+		field, part := value.Type().Field(i), value.Field(i)
+		if field.Tag.Get("json") == "-" || field.Type.PkgPath() == "sync" || part.IsZero() {
+			continue
+		}
+		if field.Anonymous && isStruct(field.Type) {
+			if err := checkExported(concrete(part)); err != nil {
+				return err
+			}
+		} else if !field.IsExported() {
+			return fmt.Errorf("the field %s is not exported and would be lost; export it, or tag it with `json:\"-\"`", field.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package crdtmesh
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/anypb"
+
+	"example.com/crdtmesh/internal/wire"
+)
+
+type cartLine struct {
+	Item  string `json:"item"`
+	Count int    `json:"count"`
+}
+
+type oldCart struct {
+	Lines []cartLine       `json:"lines,omitempty"`
+	Saved map[int]cartLine `json:"saved,omitempty"`
+}
+
+// runTurn loads a state, changes it, and returns what the host would store.
+func runTurn[T any](typeURL, stored string, change func(*T), upcasters ...Upcaster) (string, error) {
+	state := Own[T]()
+	state.addUpcasters(upcasters)
+	state.loadOpaque(&wire.ActorState{State: &anypb.Any{TypeUrl: typeURL, Value: wrap([]byte(stored))}})
+	if err := state.begin(); err != nil {
+		return "", err
+	}
+	change(&state.Value)
+	left, err := state.left()
+	text, _ := unwrap(left.GetState().GetValue())
+	return string(text), err
+}
+
+func TestUnknownFieldsFollowTheirStructOrTheTurnIsRefused(t *testing.T) {
+	const milk, tea = `{"item":"milk","count":1,"note":"oat"}`, `{"item":"tea","count":2,"note":9007199254740993}`
+	const refused = ""
+	for name, each := range map[string]struct {
+		change   func(*oldCart)
+		expected string
+	}{
+		"edit":    {func(c *oldCart) { c.Lines[0].Count = 2 }, `{"lines":[{"item":"milk","count":2,"note":"oat"},` + tea + `],"gift":true}`},
+		"reverse": {func(c *oldCart) { slices.Reverse(c.Lines) }, `{"lines":[` + tea + `,` + milk + `],"gift":true}`},
+		"slide":   {func(c *oldCart) { c.Lines = append(c.Lines[1:], cartLine{"jam", 5}) }, `{"lines":[` + tea + `,{"item":"jam","count":5}],"gift":true}`},
+		"move":    {func(c *oldCart) { *c = oldCart{Saved: map[int]cartLine{7: c.Lines[1]}} }, `{"saved":{"7":` + tea + `},"gift":true}`},
+		"reset":   {func(c *oldCart) { *c = oldCart{} }, `{"gift":true}`},
+		"replace": {func(c *oldCart) { c.Lines[0] = cartLine{"jam", 5} }, refused},
+		"rename":  {func(c *oldCart) { c.Lines[0].Item = "whey"; slices.Reverse(c.Lines) }, refused},
+	} {
+		found, err := runTurn(jsonType, `{"gift": true, "LINES": [`+milk+`, `+tea+`]}`, each.change)
+		if each.expected != found || (each.expected == refused) != errors.As(err, &unreadable{}) {
+			t.Errorf("%s: expected %s, got %s, %v", name, each.expected, found, err)
+		}
+	}
+}
+
+func TestStateIsUpcastOnceAndRefusedByTheEarlierRelease(t *testing.T) {
+	rename := func(stored map[string]any) error {
+		stored["item"] = stored["article"].(string)
+		delete(stored, "article")
+		return nil
+	}
+	add := func(line *cartLine) { line.Count++ }
+	for version, stored := range []string{`{"article":"tea"}`, `{"item":"tea"}`} {
+		if found, err := runTurn(stateTypeURL(version), stored, add, rename); found != `{"item":"tea","count":1}` {
+			t.Errorf("version %d: got %s, %v", version, found, err)
+		}
+	}
+	if _, err := runTurn(stateTypeURL(1), `{}`, add); !strings.Contains(fmt.Sprint(err), "a later release") {
+		t.Errorf("expected a refusal, got %v", err)
+	}
+	if _, err := runTurn(jsonType, `{}`, add, rename); !strings.Contains(fmt.Sprint(err), "the upcaster failed: panic") {
+		t.Errorf("expected the upcaster's panic, got %v", err)
+	}
+}
+
+func TestStateThatJSONWouldChangeIsRefused(t *testing.T) {
+	type lossy struct {
+		Text   string
+		Any    any
+		Reason error
+		hidden int
+	}
+	for expected, value := range map[string]lossy{
+		"not UTF-8": {Text: "\xff"}, "int64": {Any: int64(1<<53 + 1)}, "type error": {Reason: errors.New("")}, "hidden": {hidden: 1},
+	} {
+		if _, err := runTurn(jsonType, `{}`, func(state *lossy) { *state = value }); !strings.Contains(fmt.Sprint(err), expected) {
+			t.Errorf("expected an error with %q, got %v", expected, err)
+		}
+	}
+}
+
+func TestNilCollectionsAreEmptyInJSONAndNilAgainInGo(t *testing.T) {
+	type order struct {
+		Nil, Empty []string
+		Labels     map[string]string
+		Next       *order
+	}
+	sent, received := order{Empty: []string{}}, order{}
+	typeURL, payload, _ := encodePayload(sent)
+	if text, _ := unwrap(payload); string(text) != `{"Nil":[],"Empty":[],"Labels":{},"Next":null}` {
+		t.Errorf("got %s", text)
+	}
+	if err := decodePayload(typeURL, payload, &received); err != nil || !reflect.DeepEqual(sent, received) {
+		t.Errorf("got %#v, %v", received, err)
+	}
+}
+
+func FuzzJSONTreeSpansValidText(f *testing.F) {
+	f.Add([]byte(` {"a\"" : [1e3, {"b": "]\\"}, [ ]], "c": null} `), []byte{3})
+	f.Fuzz(func(t *testing.T, text, offsets []byte) {
+		withNils(text, offsets)
+		if json.Valid(text) && string(parseJSON(text, 0).text) != strings.TrimSpace(string(text)) {
+			t.Errorf("got %s", parseJSON(text, 0).text)
+		}
+	})
+}

@@ -1,0 +1,187 @@
+package crdtmesh
+
+// This file preserves the fields of a stored state that its structs do not declare, because another release added them.
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
+
+// record is one struct within a value, or the placeholder that contains the whole value.
+type record struct {
+	kind     reflect.Type
+	written  *jsonNode // its JSON, as this release writes it
+	place    place
+	parent   *record
+	children []*record
+	unknown  []member // the stored fields that its type does not declare
+
+	match *record // the same record on the other side of the turn; see matchRecords
+}
+
+// place is the way to a record from its parent.
+type place struct {
+	path string // such as .lines[0]
+	slot string // the path without the indexes of lists
+}
+
+func (p place) within(container reflect.Kind, key string) place {
+	if container == reflect.Slice || container == reflect.Array {
+		return place{p.path + "[" + key + "]", p.slot + "[]"}
+	}
+	step := "." + key
+	if container == reflect.Map {
+		step = "[" + strconv.Quote(key) + "]"
+	}
+	return place{p.path + step, p.slot + step}
+}
+
+// member is a field of a JSON object.
+type member struct{ name, value string }
+
+func (m member) String() string {
+	name, _ := json.Marshal(m.name)
+	return string(name) + ":" + m.value
+}
+
+// recordsIn finds the structs in a value. written is its JSON, and stored is the JSON that it was read from, or nil.
+func recordsIn(value any, written []byte, stored *jsonNode) *record {
+	top := &record{}
+	top.visit(place{}, reflect.ValueOf(value), parseJSON(written, 0), stored)
+	return top
+}
+
+func (r *record) visit(at place, value reflect.Value, written, stored *jsonNode) {
+	value = concrete(value)
+	if written == nil && stored.isObject() && value.Kind() == reflect.Struct {
+		written = &jsonNode{text: []byte("{}")} // left out by omitzero, but it may have unknown fields
+	}
+	if written == nil || !written.isObject() && len(written.keys) == 0 {
+		return
+	}
+	parent, source := r, stored.child
+	if value.Kind() == reflect.Struct && written.isObject() {
+		parent = &record{kind: value.Type(), written: written, place: at, parent: r}
+		parent.findUnknown(stored)
+		r.children = append(r.children, parent)
+		at, source = place{}, stored.field
+	}
+	for key, part := range partsOf(value) {
+		parent.visit(at.within(value.Kind(), key), part, written.child(key), source(key))
+	}
+}
+
+func (r *record) findUnknown(stored *jsonNode) {
+	if !stored.isObject() {
+		return
+	}
+	for _, name := range stored.keys {
+		isDeclared := func(field jsonField) bool { return strings.EqualFold(field.key, name) }
+		if r.written.child(name) == nil && !slices.ContainsFunc(jsonFields(r.kind), isDeclared) {
+			if field := (member{name, string(stored.child(name).text)}); !r.isReadByMethod(field) {
+				r.unknown = append(r.unknown, field)
+			}
+		}
+	}
+}
+
+// isReadByMethod reports whether the type's UnmarshalJSON reads an undeclared field, as one that renames a field does.
+// Such a field must not be written back, because its stale value would be read again.
+func (r *record) isReadByMethod(field member) bool {
+	if !reflect.PointerTo(r.kind).Implements(unmarshalerType) {
+		return false
+	}
+	differs := func(rest string) bool {
+		with, without := reflect.New(r.kind).Interface(), reflect.New(r.kind).Interface()
+		// Errors are expected for a partial object. Only the effect of the field matters.
+		_ = json.Unmarshal([]byte("{"+strings.TrimSuffix(field.String()+","+rest, ",")+"}"), with)
+		_ = json.Unmarshal([]byte("{"+rest+"}"), without)
+		return !reflect.DeepEqual(with, without)
+	}
+	return differs("") || differs(string(r.written.text[1:len(r.written.text)-1]))
+}
+
+// descendants returns the records within this one, each before its own children.
+func (r *record) descendants() (found []*record) {
+	for _, child := range r.children {
+		found = append(append(found, child), child.descendants()...)
+	}
+	return found
+}
+
+func (r *record) fullPath() string {
+	if r.parent == nil {
+		return ""
+	}
+	return r.parent.fullPath() + r.place.path
+}
+
+// allUnknown returns the unknown fields of this record and of those within it, named and sorted by their path from here.
+func (r *record) allUnknown() (found []member) {
+	for _, field := range r.unknown {
+		found = append(found, member{"." + field.name, field.value})
+	}
+	for _, child := range r.children {
+		for _, field := range child.allUnknown() {
+			found = append(found, member{child.place.path + field.name, field.value})
+		}
+	}
+	slices.SortFunc(found, func(a, b member) int { return strings.Compare(a.name, b.name) })
+	return found
+}
+
+// firstUnknown returns the full path of an unknown field in or within this record, or "".
+func (r *record) firstUnknown() string {
+	if fields := r.allUnknown(); len(fields) > 0 {
+		return strings.TrimPrefix(r.fullPath()+fields[0].name, ".")
+	}
+	return ""
+}
+
+// withUnknown returns text, the JSON of a changed state, with the unknown fields of the state before put back.
+func withUnknown(before *record, value any, text []byte) ([]byte, error) {
+	after := recordsIn(value, text, nil)
+	if unclear := matchRecords(before, after); unclear != nil {
+		return nil, unreadable{fmt.Errorf("another release has stored %.200s, which %T does not declare, and it is unclear "+
+			"where it belongs after this turn; give its object an id field", unclear.firstUnknown(), value)}
+	}
+	var additions []splice
+	for _, each := range after.descendants() {
+		if each.match == nil {
+			continue
+		}
+		closing, separator := each.written.end()-1, ","
+		if len(each.written.keys) == 0 {
+			separator = ""
+		}
+		for _, field := range each.match.unknown {
+			if each.written.child(field.name) == nil && !each.isReadByMethod(field) {
+				additions = append(additions, splice{closing, closing, separator + field.String()})
+				separator = ","
+			}
+		}
+	}
+	return spliced(text, additions), nil
+}
+
+// refuseUnknown returns an error if a field was dropped when value was decoded from a payload.
+func refuseUnknown(typeURL string, payload []byte, value any) error {
+	sent, _ := unwrap(payload)
+	if !isJSON(typeURL) || !json.Valid(sent) {
+		return nil
+	}
+	written, err := json.Marshal(value)
+	if err != nil {
+		return nil // a type that can only be read decides for itself
+	}
+	if path := recordsIn(value, written, parseJSON(sent, 0)).firstUnknown(); path != "" {
+		return fmt.Errorf("it has no field %.200q", path)
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+/** Refuses the values that `JSON.stringify` would change without an error. */
+
+/**
+ * Throws a TypeError if JSON would lose a part of a value. The value must not contain itself.
+ *
+ * An argument or result may have class instances and objects with `toJSON`, such as dates, because its receiver expects
+ * JSON. A state may not: the same handlers would find plain data in their place after a restart.
+ */
+export function checkFaithful(value: unknown, role: 'state' | 'payload'): void {
+  const loss = firstLoss(value, role === 'state')
+  if (!loss) return
+  const place = `${role === 'state' ? 'state.value' : 'value'}${loss.path}`
+  const remedy = 'use plain objects, arrays, strings and finite numbers'
+  throw new TypeError(`${place}: JSON cannot carry this ${loss.kind}; ${remedy}`)
+}
+
+function firstLoss(value: unknown, isState: boolean): { path: string; kind: string } | undefined {
+  const kind = lossyKind(value, isState)
+  if (kind) return { path: '', kind }
+  if (typeof value !== 'object' || value === null || hasToJSON(value)) return undefined
+  for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+    const loss = firstLoss((value as Record<string, unknown>)[key], isState)
+    if (loss) return { ...loss, path: `.${key}${loss.path}` }
+  }
+  return undefined
+}
+
+/** Returns what a value is if JSON would change it, apart from its contents, and otherwise "". */
+function lossyKind(value: unknown, isState: boolean): string {
+  if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value}`
+  if (typeof value === 'function' || typeof value === 'symbol') return isState ? typeof value : ''
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return ''
+  const prototype = Object.getPrototypeOf(value)
+  if (prototype === null || Object.getPrototypeOf(prototype) === null) return ''
+  const hasHiddenContent = [Map, Set, RegExp, Promise, ArrayBuffer].some((kind) => value instanceof kind)
+  const isLossy = isState ? hasMethods(prototype) : !hasToJSON(value) && (hasHiddenContent || ArrayBuffer.isView(value))
+  return isLossy ? value.constructor?.name || 'object' : ''
+}
+
+function hasMethods(prototype: object): boolean {
+  const base = Object.getPrototypeOf(prototype)
+  return base !== null && (Reflect.ownKeys(prototype).some((name) => name !== 'constructor') || hasMethods(base))
+}
+
+function hasToJSON(value: object): boolean {
+  return 'toJSON' in value && typeof value.toJSON === 'function'
+}

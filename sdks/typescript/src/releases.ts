@@ -1,0 +1,116 @@
+/**
+ * Lets releases of an application share a state: added fields, and migrations.
+ *
+ * Types are erased, so the fields that a release declares are those of its initial state. Their names are stored with
+ * the state. That tells a field that another release added from a map's entry or an optional field, which a handler may
+ * remove on purpose.
+ */
+
+/** A state or argument that this release cannot read. Queued work waits for a release that can. */
+export class Unreadable extends Error {}
+
+/** Converts a stored state to its next form. */
+// biome-ignore lint/suspicious/noExplicitAny: the stored form has no type in this release
+export type Upcaster = (stored: any) => unknown
+
+/** Field names, each with the names of its own fields. */
+export interface Fields {
+  [name: string]: Fields
+}
+
+type JsonObject = Record<string, unknown>
+
+function isObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+function own<T>(object: Record<string, T>, name: string): T | undefined {
+  return Object.hasOwn(object, name) ? object[name] : undefined
+}
+
+/** Returns the names of the fields that any of these values has. */
+export function fieldsOf(...values: unknown[]): Fields {
+  const objects = values.filter(isObject)
+  const names = [...new Set(objects.flatMap(Object.keys))]
+  return Object.fromEntries(names.map((name) => [name, fieldsOf(...objects.map((each) => own(each, name)))]))
+}
+
+/**
+ * Gives a stored state the fields of the initial state that its writers did not declare. If they recorded no names,
+ * only the top level is filled, because a nested object may be a map from which they removed an entry.
+ */
+export function addDefaults(stored: unknown, initial: unknown, declared: Fields | undefined): void {
+  if (!isObject(stored) || !isObject(initial)) return
+  for (const [name, value] of Object.entries(initial)) {
+    if (Object.hasOwn(stored, name)) {
+      if (declared) addDefaults(stored[name], value, own(declared, name))
+    } else if (!declared || !Object.hasOwn(declared, name)) {
+      stored[name] = structuredClone(value)
+    }
+  }
+}
+
+/**
+ * Remembers the fields of a state that only other releases declare. Returns a function that puts them back into the
+ * objects that a handler has replaced since, or `undefined` if there are none.
+ */
+export function unknownFields(before: unknown, ours: Fields, all: Fields): ((after: unknown) => unknown) | undefined {
+  if (!isObject(before) || !Object.keys(ours).length) return undefined
+  const unknown = Object.keys(all).filter((name) => !Object.hasOwn(ours, name))
+  const nested = Object.entries(ours).flatMap(([name, fields]) => {
+    const restore = unknownFields(before[name], fields, own(all, name) ?? {})
+    return restore ? [{ name, restore }] : []
+  })
+  if (!unknown.length && !nested.length) return undefined
+  return (after) => {
+    if (!isObject(after)) return after
+    const lost = unknown.filter((name) => Object.hasOwn(before, name) && !Object.hasOwn(after, name))
+    const result = { ...after, ...Object.fromEntries(lost.map((name) => [name, before[name]])) }
+    for (const { name, restore } of nested) {
+      if (Object.hasOwn(after, name)) result[name] = restore(after[name])
+    }
+    return result
+  }
+}
+
+/** Returns the number of upcasters that a state with this type URL has passed. */
+export function stateVersion(typeUrl: string): number {
+  return Number(/^v(\d{1,9})\.state\.crdtmesh\//.exec(typeUrl)?.[1] ?? 0)
+}
+
+export function versionedUrl(typeUrl: string, version: number): string {
+  return version ? `v${version}.state.crdtmesh/${typeUrl.split('/').at(-1)}` : typeUrl
+}
+
+/** Returns a stored state after the upcasters that it has not passed yet. */
+export function migrated(stored: unknown, version: number, upcasters: readonly Upcaster[]): unknown {
+  if (version > upcasters.length) {
+    throw new Error(
+      `a later release has migrated the state to version ${version}, and this one has version ${upcasters.length}`,
+    )
+  }
+  let value = stored
+  for (const upcast of upcasters.slice(version)) {
+    try {
+      value = upcast(value)
+    } catch (cause) {
+      throw new Error(`the upcaster threw ${cause}`, { cause })
+    }
+    if (value === undefined || value instanceof Promise) throw new Error('the upcaster did not return the new state')
+  }
+  return value
+}
+
+/** Throws if queued work has a field that its JSON Schema excludes with `additionalProperties: false`. */
+export function refuseUnknown(value: unknown, schema: unknown): void {
+  if (!isObject(schema)) return
+  if (Array.isArray(value)) for (const item of value) refuseUnknown(item, schema.items)
+  if (!isObject(value)) return
+  const properties = isObject(schema.properties) ? schema.properties : {}
+  for (const [name, item] of Object.entries(value)) {
+    const declared = own(properties, name) ?? schema.additionalProperties
+    if (declared === false && !schema.patternProperties)
+      throw new Error(`its schema has no field ${JSON.stringify(name)}`)
+    refuseUnknown(item, declared)
+  }
+}
