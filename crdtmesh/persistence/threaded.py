@@ -15,7 +15,7 @@ from concurrent.futures import Future
 from queue import Empty, SimpleQueue
 from typing import Final, NamedTuple, TypeVar
 
-from crdtmesh.persistence.backend import Backend, Rewritten, Transaction
+from crdtmesh.persistence.backend import Backend, Rewritten, Snapshot, Transaction
 from crdtmesh.persistence.base import (
     Completion,
     Loaded,
@@ -53,6 +53,20 @@ class _Job(NamedTuple):
     records: Sequence[Record | FileRecord]
     done: Future[str | None] | None = None
     keys: StorageKeys | None = None
+
+
+def load_snapshot(snapshot: Snapshot, codec: RowCodec) -> Iterator[Loaded]:
+    """Yields the state rows of a snapshot by key, then its log; see `Store.load`."""
+    for rows in snapshot.pages("state"):
+        yield StateRows(*codec.decode("state", rows))
+    expected = None
+    for rows in snapshot.pages("log"):
+        for row_id, data in zip(*codec.decode("log", rows), strict=True):
+            # A damaged page can hide rows without a wrong checksum.
+            if expected not in (None, row_id):
+                raise CorruptRecord(f"log row {expected} expected, {row_id} found; restore a backup")
+            expected = row_id + 1
+            yield LogRecord(data)
 
 
 class ThreadedStore:
@@ -151,16 +165,7 @@ class ThreadedStore:
     def load(self) -> Iterator[Loaded]:
         """Yields state rows by key, then the log; see `Store.load`."""
         with self._backend.snapshot() as snapshot:
-            for rows in snapshot.pages("state"):
-                yield StateRows(*self._codec.decode("state", rows))
-            expected = None
-            for rows in snapshot.pages("log"):
-                for row_id, data in zip(*self._codec.decode("log", rows), strict=True):
-                    # A damaged page can hide rows without a wrong checksum.
-                    if expected not in (None, row_id):
-                        raise CorruptRecord(f"log row {expected} expected, {row_id} found; restore a backup")
-                    expected = row_id + 1
-                    yield LogRecord(data)
+            yield from load_snapshot(snapshot, self._codec)
         # Wake the writer only after loading, so that a store which fails to load is left unchanged.
         self._queue.put(_Job(None, ()))
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from crdtmesh.cli.state import explain, swaps, watch
+from crdtmesh.cli.state import explain, restore, swaps, watch
 from crdtmesh.cli.support.client import (
     JsonCommand,
     client_command,
@@ -62,6 +62,7 @@ command.add_command(watch.command)
 command.add_command(explain.command)
 command.add_command(swaps.compare_and_set)
 command.add_command(swaps.swap)
+command.add_command(restore.command)
 
 
 @command.command()
