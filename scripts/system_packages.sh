@@ -10,7 +10,7 @@ packages=(
     nginx    # a proxy in front of a node
     tini     # process 1 of the container
     systemd  # checks the unit file
-    postgresql mariadb-server openssl # the SQL stores, with TLS
+    postgresql pgbouncer mariadb-server openssl # the SQL stores, with TLS
 )
 command -v cc >/dev/null || packages+=(gcc libc6-dev)
 headers=$("$1" -c 'import sysconfig; print(sysconfig.get_path("include"))')

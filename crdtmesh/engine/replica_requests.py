@@ -134,6 +134,13 @@ class ReplicaRequests:
         self._wake()
         await self._tickets.wait_for_all(tickets)
 
+    async def confirm_applied(self, *, timeout_ns: int) -> None:
+        """Waits until a majority of the voters has stored all events that are applied here; raises as `read_at`."""
+        now_ns, new = self._clock_ns(), self._tickets.new
+        tickets = self._replica.confirm_applied(new, level=MAJORITY, timeout_ns=timeout_ns, now_ns=now_ns)
+        self._wake()
+        await self._tickets.wait_for_all(tickets)
+
     async def explained(self, key: EntryKey) -> Explanation:
         """Returns this node's `crdtmesh state explain` report on an entry. A large entry is examined in a thread."""
         captured = self._replica.capture(key)

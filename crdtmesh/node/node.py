@@ -50,7 +50,7 @@ from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.shutdown import GracePeriod
 from crdtmesh.node.store_outages import announce_outages
-from crdtmesh.node.store_pool import finish_restore
+from crdtmesh.node.store_pool import StorePool, finish_restore
 from crdtmesh.node.voting.bootstrapper import Bootstrapper, search_s
 from crdtmesh.node.voting.invitation import Invitation
 from crdtmesh.node.voting.removals import Removals
@@ -257,6 +257,7 @@ class Node:
             warnings=[
                 *self._noted.shown(),
                 *self._storage.warnings(),
+                *self._pool.warnings(),
                 *(self._endpoints.contracts.warnings if self._endpoints.contracts else ()),
                 *work_warnings(work, engine.runtime.is_hosted),
                 *views.warnings_of(
@@ -404,6 +405,9 @@ class Node:
 
     def _start_store_tasks(self) -> None:
         storage, members = self._storage, self._membership
+        self._pool = StorePool(storage, self._engine, self._voters, members.is_present)
+        if storage.claims:
+            self._closing.callback(start_task(self._pool.run(), name="store pool").cancel)
         if self.config.database is not None:
             self._closing.callback(start_task(announce_outages(storage.store, members), name="store outages").cancel)
 

@@ -62,6 +62,7 @@ from crdtmesh.replication.state.systems import (
     require_replica_id,
     shard_number,
 )
+from crdtmesh.replication.stored_events import StoredEvents
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 from crdtmesh.replication.transfer.transfer import Transfer
 from crdtmesh.replication.update import Update, UpdateResult
@@ -479,6 +480,22 @@ class Replica:
         for shard, ticket in enumerate(tickets):
             self._quorum.read_range(ticket, key, shard, level=level, timeout_ns=timeout_ns, now_ns=now_ns)
         return tickets
+
+    def confirm_applied(self, new_ticket: Callable[[], T], *, level: Level, timeout_ns: int, now_ns: int) -> list[T]:
+        """Waits until as many voters as `level` requires have all events on disk that are applied here.
+
+        Returns one ticket per shard. `Committed`, `CommitFailed` or `LevelTimeout` follows for each ticket.
+        """
+        self._quorum.follow()
+        writes = self._quorum.coordinator.writes
+        shards = {new_ticket(): shard for shard in self._systems if shard.applied}
+        for ticket, shard in shards.items():
+            writes.write(ticket, shard, shard.applied, level=level, timeout_ns=timeout_ns, now_ns=now_ns)
+        return list(shards)
+
+    def has_applied(self, events: StoredEvents) -> bool:
+        """Returns whether all events of another node's store are applied here."""
+        return events.are_applied_in(self._systems)
 
     def token(self, key: EntryKey) -> bytes:
         """Returns a session token, which lists the events applied so far in a key's shard.

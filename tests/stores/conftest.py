@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from tests.stores.nodes import Nodes
 from tests.stores.servers import SERVERS
 from tests.stores.stand import Stand
 
@@ -37,4 +38,17 @@ def stand(request, servers, tmp_path):
     """A `Stand` (a test store location) for each of the three stores."""
     server = None if request.param == "sqlite" else servers(request.param)
     with contextlib.closing(Stand(tmp_path / "data", server)) as made:
+        yield made
+
+
+@pytest.fixture
+def postgresql(servers, tmp_path):
+    """A `Stand` in PostgreSQL alone."""
+    with contextlib.closing(Stand(tmp_path / "data", servers("postgresql"))) as made:
+        yield made
+
+
+@pytest.fixture
+async def nodes(tmp_path):
+    async with Nodes(tmp_path) as made:
         yield made

@@ -29,7 +29,7 @@ def program(name):
     folders = [*map(str, sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), "/usr/sbin"]
     found = shutil.which(name, path=os.pathsep.join([*folders, os.environ["PATH"]]))
     if found is None:
-        raise FileNotFoundError(f"{name} is not installed; install the Debian packages postgresql and mariadb-server")
+        raise FileNotFoundError(f"{name} is not installed; install Debian's postgresql, pgbouncer and mariadb-server")
     return found
 
 
@@ -97,6 +97,10 @@ class Server:
                 process.send_signal(number)
         return processes
 
+    def stop(self):
+        self._process.terminate()
+        self._process.wait()
+
     def kill(self):
         """Kills all processes of the server to simulate a crash."""
         if self._process is not None and self._process.poll() is None:
@@ -145,7 +149,7 @@ class Postgresql(Server):
     def _initialize(self):
         self.run("initdb", "-D", self.data, "-U", "root", "-E", "UTF8", "--no-locale", "--no-sync", "-A", "trust")
         (self.data / "pg_hba.conf").write_text(
-            "host all root 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"
+            "host all,replication root 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"
         )
 
     def _command(self):

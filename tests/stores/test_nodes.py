@@ -13,20 +13,10 @@ from crdtmesh.errors import StartError
 from crdtmesh.sdk import CallTimeout, Client
 from tests.e2e.cli import crdtmesh
 from tests.e2e.watch import status
-from tests.stores.nodes import Nodes, card, kill_and_wipe, set_card, status_when, store_flags
+from tests.stores.nodes import card, kill_and_wipe, run, set_card, status_when, store_flags
 from tests.stores.servers import PASSWORD
 
 TEXT = "card-4111-1111-1111-1111"
-
-
-@pytest.fixture
-async def nodes(tmp_path):
-    async with Nodes(tmp_path) as made:
-        yield made
-
-
-async def run(*arguments):
-    return (await crdtmesh(*map(str, arguments), "--format", "json")).json()
 
 
 def readable_in(folder):

@@ -88,6 +88,10 @@ class Condition(Enum):
     STORE_UNSAFE = _Row(
         "{url} runs with {setting}, so a crash of that server can lose acknowledged writes", event="store.unsafe"
     )
+    STORE_LEFT = _Row(
+        "node {name!r} has left, but its store is not deleted yet: {reason}. To delete it anyway: "
+        "crdtmesh stores delete {name} --force"
+    )
     UNHELD_STORE_STALE = _Row(
         "the store of node {name!r} {problem}, and no running node holds it: start a node on it. If the node is gone "
         "permanently: crdtmesh members remove {name}, and outside a pool crdtmesh stores delete {name} --force"

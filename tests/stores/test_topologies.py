@@ -1,0 +1,90 @@
+"""Stores behind a pooler, with a synchronous standby, and with several hosts."""
+
+import contextlib
+import dataclasses
+
+import pytest
+
+from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.persistence.base import LogRecord, StateRecord
+from crdtmesh.persistence.sql.connection import atomically
+from crdtmesh.persistence.sql.drivers import connect
+from crdtmesh.trial.local_node import free_ports
+from tests.stores.servers import Postgresql, program
+from tests.stores.stand import PATIENT, Stand, wait_until
+from tests.stores.topologies import PgBouncer, Standby, with_hosts
+
+WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+
+
+@pytest.fixture
+def pooler(postgresql):
+    try:
+        program("pgbouncer")
+    except FileNotFoundError as error:
+        pytest.skip(str(error))
+    with PgBouncer(postgresql.url) as started:
+        yield started
+        postgresql.close()
+
+
+def test_store_leaves_nothing_in_the_sessions_of_a_transaction_pooler(postgresql, pooler):
+    url = with_hosts(postgresql.url, pooler)
+    opened, rows = postgresql.open(url=url), [LogRecord(b"'%%s\\\0%d" % number) for number in range(20)]
+    leaks = "SELECT name FROM pg_settings WHERE source = 'session' UNION SELECT name FROM pg_prepared_statements"
+    with pytest.importorskip("psycopg").connect(url.text(with_password=True), prepare_threshold=None) as other:
+        for row in rows:
+            assert {("application_name",)} >= set(other.execute(leaks))
+            assert None is opened.write(row)
+            other.rollback()
+    assert None is opened.write(StateRecord(b"k", b"v"))
+    opened.store.close()
+    assert [StateRecord(b"k", b"v"), *rows] == postgresql.open(url=url).records
+
+
+def test_writer_commits_synchronously_whatever_the_defaults_of_its_user(postgresql, pooler):
+    postgresql.sql(f"ALTER ROLE {postgresql.url.user} SET synchronous_commit = local")
+    postgresql.sql(f"ALTER ROLE {postgresql.url.user} SET default_transaction_isolation = serializable")
+    pooler.kill()
+    pooler.start()
+    sql = "SELECT current_setting('synchronous_commit'), current_setting('transaction_isolation')"
+    for url in (postgresql.url, with_hosts(postgresql.url, pooler)):
+        with contextlib.closing(connect(url, url.password)) as connection:
+            connection.prepare_writer()
+            assert [("on", "read committed")] == connection.query(sql)
+            with atomically(connection):
+                assert [("on", "read committed")] == connection.query(sql)
+
+
+@pytest.mark.usefixtures("postgresql")  # skips the test if PostgreSQL is not installed
+def test_commit_is_acknowledged_only_once_the_standby_has_it_and_survives_a_failover(tmp_path):
+    with Postgresql() as primary, Standby(primary) as standby, contextlib.closing(Stand(tmp_path, primary)) as stand:
+        stand.sql(f"ALTER ROLE {stand.url.user} SET client_min_messages = error")
+        primary.sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
+        wait_until(lambda: primary.sql("SELECT sync_state FROM pg_stat_replication") == [("sync",)])
+        url = with_hosts(stand.url, standby, primary)
+        # Without renewals, the statement that waits for the standby is the commit.
+        opened = stand.open(url=url, times=dataclasses.replace(PATIENT, renewal_s=600))
+        standby.kill()
+        opened.send(LogRecord(b"once"))
+        for interruption in ("pg_cancel_backend", "pg_terminate_backend", "pg_cancel_backend"):
+            wait_until(lambda: primary.sql(f"SELECT pid {WAITING}"))
+            [(pid, _)] = primary.sql(f"SELECT pid, {interruption}(pid) {WAITING}")
+            wait_until(lambda pid=pid: primary.sql(f"SELECT pid {WAITING} AND pid <> {pid}"))
+            assert opened.completions.empty()
+        standby.start()
+        assert None is opened.completions.get(timeout=30)
+
+        primary.kill()
+        standby.sql("SELECT pg_promote()")
+        assert None is opened.write(LogRecord(b"next"))
+        opened.store.close()
+        assert [LogRecord(b"once"), LogRecord(b"next")] == stand.open(url=url).records
+
+
+def test_url_with_a_providers_options_skips_a_host_that_is_down(database):
+    options = "ssl-mode=REQUIRED" if database.url.kind == "mariadb" else "ssl=true&keepalives_idle=3&gssencmode=disable"
+    url = DatabaseUrl.parse(f"{database.url.text(with_password=True)}?{options}")
+    [closed] = free_ports(1)
+    database.filled(LogRecord(b"1"), url=dataclasses.replace(url, port=closed, fallbacks=url.addresses))
+    assert [LogRecord(b"1")] == database.open().records
