@@ -488,7 +488,10 @@ type HostBatch struct {
 	Steps []*JobStep `protobuf:"bytes,11,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The host is shutting down and wants no new jobs. It still gets other turns, because its running jobs may call its actors.
 	// It sends `leaving` after the answer of its last job, or when its drain timeout is over.
-	Finishing     bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	Finishing bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	// With `register`: the host understands `recalled`. After `leaving`, it then gets calls until its running durable calls and
+	// messages have ended, because their handlers may call its actors.
+	ReturnsTurns  bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -603,6 +606,13 @@ func (x *HostBatch) GetSteps() []*JobStep {
 func (x *HostBatch) GetFinishing() bool {
 	if x != nil {
 		return x.Finishing
+	}
+	return false
+}
+
+func (x *HostBatch) GetReturnsTurns() bool {
+	if x != nil {
+		return x.ReturnsTurns
 	}
 	return false
 }
@@ -918,6 +928,8 @@ type TurnFailure struct {
 	Traceback string `protobuf:"bytes,5,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	// Set when the action's retry policy excludes this error, so that its task becomes a dead letter at once.
 	IsFinal bool `protobuf:"varint,6,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
+	// The turn was recalled, and its handler has not started. This does not count as an attempt.
+	IsReturned bool `protobuf:"varint,12,opt,name=is_returned,json=isReturned,proto3" json:"is_returned,omitempty"`
 	// Set if the host cannot read the actor's state or the turn's argument, which another release may have written.
 	// Queued work then waits for a host that can, and uses up no attempt. A direct call fails as with any other error.
 	IsUnreadable  bool `protobuf:"varint,7,opt,name=is_unreadable,json=isUnreadable,proto3" json:"is_unreadable,omitempty"`
@@ -997,6 +1009,13 @@ func (x *TurnFailure) GetIsFinal() bool {
 	return false
 }
 
+func (x *TurnFailure) GetIsReturned() bool {
+	if x != nil {
+		return x.IsReturned
+	}
+	return false
+}
+
 func (x *TurnFailure) GetIsUnreadable() bool {
 	if x != nil {
 		return x.IsUnreadable
@@ -1034,6 +1053,8 @@ type TurnBatch struct {
 	Node string `protobuf:"bytes,16,opt,name=node,proto3" json:"node,omitempty"`
 	// The node has begun to shut down. Running jobs have its drain timeout to finish, and are cancelled after that.
 	ShuttingDown bool `protobuf:"varint,17,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	// Durable calls and messages that the node wants back. Fail those that have not started with `is_returned`.
+	Recalled []uint64 `protobuf:"varint,18,rep,packed,name=recalled,proto3" json:"recalled,omitempty"`
 	// With `registered`: the node has applied the tag `crdtmesh.was`. A host that renames something must not run without it.
 	KnowsRenames  bool `protobuf:"varint,20,opt,name=knows_renames,json=knowsRenames,proto3" json:"knows_renames,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1187,6 +1208,13 @@ func (x *TurnBatch) GetShuttingDown() bool {
 		return x.ShuttingDown
 	}
 	return false
+}
+
+func (x *TurnBatch) GetRecalled() []uint64 {
+	if x != nil {
+		return x.Recalled
+	}
+	return nil
 }
 
 func (x *TurnBatch) GetKnowsRenames() bool {
@@ -2899,7 +2927,9 @@ type PublishRequest struct {
 	Value  *anypb.Any `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Keep   bool       `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	// An idempotency key for a durable message: stateful subscribers handle it once, however often it is published.
-	OperationId   string `protobuf:"bytes,5,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	OperationId string `protobuf:"bytes,5,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	// The consistency level at which a durable message is stored before the response, such as "majority"; empty for "local".
+	Write         string `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2969,6 +2999,13 @@ func (x *PublishRequest) GetOperationId() string {
 	return ""
 }
 
+func (x *PublishRequest) GetWrite() string {
+	if x != nil {
+		return x.Write
+	}
+	return ""
+}
+
 type PublishResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3013,14 +3050,21 @@ type ConsumeBatch struct {
 	Name   string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// Acknowledgements and rejections of messages.
 	Taken []*Taken `protobuf:"bytes,4,rep,name=taken,proto3" json:"taken,omitempty"`
-	// In the first message: the reader understands `KeptMessage.more`.
+	// In the first message: the reader understands `KeptMessage.more`, and shares the messages with other readers.
+	// Among readers without it, one gets all messages and the others stand by.
 	TakesBatches bool `protobuf:"varint,5,opt,name=takes_batches,json=takesBatches,proto3" json:"takes_batches,omitempty"`
 	// In the first message: one reader gets one message at a time, in the order of publishing.
 	InOrder bool `protobuf:"varint,6,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
 	// In the last message: the program has not seen the unanswered messages, so leaving costs none of them an attempt.
 	HasAnsweredAll bool `protobuf:"varint,7,opt,name=has_answered_all,json=hasAnsweredAll,proto3" json:"has_answered_all,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// In the first message: the most unanswered messages that the reader holds. 0 or more than 64 means 64.
+	Prefetch uint32 `protobuf:"varint,8,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	// In the first message: the reader understands `KeptMessage.recalled`.
+	ReturnsMessages bool `protobuf:"varint,9,opt,name=returns_messages,json=returnsMessages,proto3" json:"returns_messages,omitempty"`
+	// Recalled messages that the program has not seen. They are redelivered, which costs them no attempt.
+	Returned      []uint64 `protobuf:"varint,10,rep,packed,name=returned,proto3" json:"returned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeBatch) Reset() {
@@ -3102,6 +3146,27 @@ func (x *ConsumeBatch) GetHasAnsweredAll() bool {
 	return false
 }
 
+func (x *ConsumeBatch) GetPrefetch() uint32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
+}
+
+func (x *ConsumeBatch) GetReturnsMessages() bool {
+	if x != nil {
+		return x.ReturnsMessages
+	}
+	return false
+}
+
+func (x *ConsumeBatch) GetReturned() []uint64 {
+	if x != nil {
+		return x.Returned
+	}
+	return nil
+}
+
 type Taken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3174,7 +3239,9 @@ type KeptMessage struct {
 	// Stays the same when the message is redelivered.
 	OperationId string `protobuf:"bytes,4,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
 	// The messages that follow this one, if the reader has set `takes_batches`.
-	More          []*KeptMessage `protobuf:"bytes,5,rep,name=more,proto3" json:"more,omitempty"`
+	More []*KeptMessage `protobuf:"bytes,5,rep,name=more,proto3" json:"more,omitempty"`
+	// If set, this is not a message. The node wants these messages back; see `ConsumeBatch.returned`.
+	Recalled      []uint64 `protobuf:"varint,6,rep,packed,name=recalled,proto3" json:"recalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3240,6 +3307,13 @@ func (x *KeptMessage) GetOperationId() string {
 func (x *KeptMessage) GetMore() []*KeptMessage {
 	if x != nil {
 		return x.More
+	}
+	return nil
+}
+
+func (x *KeptMessage) GetRecalled() []uint64 {
+	if x != nil {
+		return x.Recalled
 	}
 	return nil
 }
@@ -3816,7 +3890,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\xdf\x03\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x84\x04\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -3830,7 +3904,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aschemas\x18\n" +
 	" \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12*\n" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
-	"\tfinishing\x18\f \x01(\bR\tfinishing\"\xb1\x01\n" +
+	"\tfinishing\x18\f \x01(\bR\tfinishing\x12#\n" +
+	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x1a\n" +
@@ -3851,15 +3926,17 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\"T\n" +
 	"\x10HistoryBeginning\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\x04R\x05place\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xda\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05state\"\xfb\x01\n" +
 	"\vTurnFailure\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12%\n" +
 	"\x0eunknown_action\x18\x03 \x01(\bR\runknownAction\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1c\n" +
 	"\ttraceback\x18\x05 \x01(\tR\ttraceback\x12\x19\n" +
-	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12#\n" +
-	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xd9\x04\n" +
+	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12\x1f\n" +
+	"\vis_returned\x18\f \x01(\bR\n" +
+	"isReturned\x12#\n" +
+	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xf5\x04\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -3882,7 +3959,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\anotices\x18\x0e \x03(\tR\anotices\x12\x12\n" +
 	"\x04left\x18\x0f \x01(\bR\x04left\x12\x12\n" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12#\n" +
-	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\x12#\n" +
+	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\x12\x1a\n" +
+	"\brecalled\x18\x12 \x03(\x04R\brecalled\x12#\n" +
 	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\"\xea\x01\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
@@ -4015,14 +4093,15 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x06caller\x18\x03 \x01(\tR\x06caller\x12\x16\n" +
 	"\x06action\x18\x04 \x01(\tR\x06action\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12*\n" +
-	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xa1\x01\n" +
+	"\x05value\x18\x06 \x01(\v2\x14.google.protobuf.AnyR\x05value\"\xb7\x01\n" +
 	"\x0ePublishRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12*\n" +
 	"\x05value\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x05value\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12!\n" +
-	"\foperation_id\x18\x05 \x01(\tR\voperationId\"\x11\n" +
-	"\x0fPublishResponse\"\xe4\x01\n" +
+	"\foperation_id\x18\x05 \x01(\tR\voperationId\x12\x14\n" +
+	"\x05write\x18\x06 \x01(\tR\x05write\"\x11\n" +
+	"\x0fPublishResponse\"\xc7\x02\n" +
 	"\fConsumeBatch\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
@@ -4030,18 +4109,23 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05taken\x18\x04 \x03(\v2\x12.crdtmesh.v1.TakenR\x05taken\x12#\n" +
 	"\rtakes_batches\x18\x05 \x01(\bR\ftakesBatches\x12\x19\n" +
 	"\bin_order\x18\x06 \x01(\bR\ainOrder\x12(\n" +
-	"\x10has_answered_all\x18\a \x01(\bR\x0ehasAnsweredAll\"s\n" +
+	"\x10has_answered_all\x18\a \x01(\bR\x0ehasAnsweredAll\x12\x1a\n" +
+	"\bprefetch\x18\b \x01(\rR\bprefetch\x12)\n" +
+	"\x10returns_messages\x18\t \x01(\bR\x0freturnsMessages\x12\x1a\n" +
+	"\breturned\x18\n" +
+	" \x03(\x04R\breturned\"s\n" +
 	"\x05Taken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\brejected\x18\x02 \x01(\tH\x00R\brejected\x88\x01\x01\x12,\n" +
 	"\x06answer\x18\x03 \x01(\v2\x14.google.protobuf.AnyR\x06answerB\v\n" +
-	"\t_rejected\"\xcf\x01\n" +
+	"\t_rejected\"\xeb\x01\n" +
 	"\vKeptMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.AnyR\x05value\x123\n" +
 	"\tpublisher\x18\x03 \x01(\v2\x15.spawn.actors.ActorIdR\tpublisher\x12!\n" +
 	"\foperation_id\x18\x04 \x01(\tR\voperationId\x12,\n" +
-	"\x04more\x18\x05 \x03(\v2\x18.crdtmesh.v1.KeptMessageR\x04more\"]\n" +
+	"\x04more\x18\x05 \x03(\v2\x18.crdtmesh.v1.KeptMessageR\x04more\x12\x1a\n" +
+	"\brecalled\x18\x06 \x03(\x04R\brecalled\"]\n" +
 	"\x19CreateSubscriptionRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
