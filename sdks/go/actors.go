@@ -44,8 +44,8 @@ type definition struct {
 }
 
 type handler struct {
-	// run runs the action on a state with an encoded argument.
-	run func(ctx context.Context, state State, typeURL string, payload []byte) (any, error)
+	// run decodes a turn's argument, and runs the action on a state.
+	run func(turn *task, state State) (any, error)
 	// The types of the argument and the result; nil if there is none.
 	argument, answer reflect.Type
 	// retriesOn is [Retry.On] of the action's policy; nil if there is none.
@@ -162,12 +162,16 @@ func makeHandler[S State](function any) (*handler, error) {
 	if kind.NumOut() == 2 {
 		made.answer = kind.Out(0)
 	}
-	made.run = func(ctx context.Context, state State, typeURL string, payload []byte) (any, error) {
-		arguments := [3]reflect.Value{reflect.ValueOf(ctx), reflect.ValueOf(state)}
+	made.run = func(turn *task, state State) (any, error) {
+		arguments := [3]reflect.Value{reflect.ValueOf(turn.context), reflect.ValueOf(state)}
 		if kind.NumIn() == 3 {
 			argument := reflect.New(kind.In(2))
-			if err := decodePayload(typeURL, payload, argument.Interface()); err != nil {
-				return nil, fmt.Errorf("expected a %s as the argument: %w", kind.In(2), err)
+			err := decodePayload(turn.typeURL, turn.payload, argument.Interface())
+			if err == nil && turn.isQueued {
+				err = refuseUnknown(turn.typeURL, turn.payload, argument.Interface())
+			}
+			if err != nil {
+				return nil, unreadable{fmt.Errorf("expected a %s as the argument: %w", kind.In(2), err)}
 			}
 			arguments[2] = argument.Elem()
 		}

@@ -40,6 +40,8 @@ type task struct {
 	typeURL string
 	payload []byte
 	context *turnContext
+	// isQueued marks work that can wait for another release, and must not run with an unknown field dropped.
+	isQueued bool
 }
 
 func newCell(turns *turns, id *wire.ActorId) *cell {
@@ -132,6 +134,7 @@ func (c *cell) run(next *task) {
 		c.turns.answers.fail(&wire.TurnFailure{Turn: next.turn, UnknownAction: true, Message: fmt.Sprintf("%s has no action %q", c.id.GetName(), next.action)})
 	} else if err := c.do(next, handle); err != nil {
 		failure := failureOfTurn(err)
+		failure.IsUnreadable = errors.As(err, &unreadable{})
 		failure.IsFinal = handle.retriesOn != nil && !handle.retriesOn(err)
 		if next.context.progress != nil {
 			failure.Traceback = traceOf(err)
@@ -151,10 +154,10 @@ func (c *cell) do(next *task, handle *handler) error {
 	opaque, isOpaque := c.state.(opaqueState)
 	if isOpaque {
 		if err := opaque.begin(); err != nil {
-			return err
+			return unreadable{fmt.Errorf("%w (actor %s/%s)", err, c.id.GetSystem(), c.id.GetName())}
 		}
 	}
-	result, err := handle.run(next.context, c.state, next.typeURL, next.payload)
+	result, err := handle.run(next, c.state)
 	if err != nil {
 		return err
 	}

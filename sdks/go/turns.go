@@ -254,6 +254,7 @@ func (t *turns) start(batch *wire.TurnBatch, i int, extra *wire.TurnExtra) error
 	mesh := t.host.mesh
 	next := task{turn: batch.Turn[i], action: action, typeURL: t.types[at(batch.TypeUrl, i)], payload: at(batch.Payload, i)}
 	next.context = &turnContext{life: t.life, Turn: Turn{self: mesh.named(cell.id), caller: mesh.named(extra.GetCaller()), metadata: extra.GetMetadata()}}
+	next.isQueued = extra.GetIsQueued()
 	next.context.shutdown = t.shutdown.closed
 	if extra.GetMetadata()[jobMetadata] != "" && cell.definition != nil && !cell.definition.declared.GetSettings().GetStateful() {
 		cell = newCell(t, cell.id) // a job may run for days, and must not block its actor

@@ -112,7 +112,8 @@ def taking_events(
         apply_notes(notes, event, allows_base=True)
         return method(user, ctx, event)
 
-    whole = dataclasses.replace(parameter, check=lambda value: value, takes_objects=True, annotation=Any)
+    # The default is for events without a value, such as the record of a rebuild.
+    whole = dataclasses.replace(parameter, check=lambda value: value, default=None, takes_objects=True, annotation=Any)
     return _StoredEvent(signature.action, (whole,)), call, classes.names
 
 

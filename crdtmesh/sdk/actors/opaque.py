@@ -68,12 +68,12 @@ class OpaqueType:
     """A class whose objects are opaque states, or events.
 
     Attributes:
+        annotation: the class, as it was declared.
         name: as `actors list` shows it.
         is_typed_dict: its objects are plain dicts, which do not know their class.
     """
 
     __slots__ = (
-        "_annotation",
         "_check",
         "_check_stored",
         "_is_event",
@@ -81,6 +81,7 @@ class OpaqueType:
         "_kind",
         "_type_url",
         "_upcasters",
+        "annotation",
         "is_typed_dict",
         "name",
     )
@@ -103,7 +104,7 @@ class OpaqueType:
         self._is_message = is_message
         self._check: Check = check_for(annotation, Purpose.WRITTEN)
         self._check_stored: Check = check_for(annotation, Purpose.STATE)
-        self._annotation = annotation
+        self.annotation = annotation
         self._is_event = is_event
         self._upcasters = () if is_event else upcasters_of(kind)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
@@ -178,9 +179,9 @@ class OpaqueType:
             if has_unknown_fields(value):
                 return LoadedState(value, known, UnknownMessageFields(value))
         elif known[1] != data:
-            records = records_in(self._annotation, value, payloads.decode(*known), stored)
+            records = records_in(self.annotation, value, payloads.decode(*known), stored)
             if records.all_unknown:
-                return LoadedState(value, known, UnknownJsonFields(self._annotation, records))
+                return LoadedState(value, known, UnknownJsonFields(self.annotation, records))
         return LoadedState(value, known)
 
     def to_store(self, value: Any, encoded: tuple[str, bytes], unknown: UnknownFields) -> tuple[str, bytes]:

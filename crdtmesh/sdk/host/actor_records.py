@@ -27,6 +27,8 @@ _ARGUMENTS_SIZE_BYTES_MAX: Final = 128
 Only immutable values are cached.
 """
 
+_RESOLVE_ACTION: Final = "resolve"
+
 _SCALARS: Final = frozenset({str, int, bool, float, bytes, type(None)})
 
 
@@ -101,7 +103,7 @@ class Route:
         self.takes_steps = action.takes_steps  # cached because each turn reads it twice
         self.arguments: dict[bytes, tuple[Any, ...]] = {}
 
-    def bind(self, type_url: str, payload: bytes, *, is_queued: bool = False) -> tuple[Any, ...]:
+    def bind(self, type_url: str, payload: bytes, extra: pb.TurnExtra | None = None) -> tuple[Any, ...]:
         """Returns the handler's arguments for a payload. Small, immutable arguments are cached.
 
         Raises:
@@ -111,12 +113,27 @@ class Route:
         is_json = type_url == payloads.JSON_TYPE_URL
         if is_json and (known := self.arguments.get(payload)) is not None:
             return known
+        if extra is not None and self.action.name == _RESOLVE_ACTION:
+            type_url, payload = self._present_sibling(type_url, payload, extra)
+        is_queued = extra is not None and extra.is_queued
         arguments = self.action.signature.read(type_url, payload, is_queued=is_queued)
         if is_json and len(payload) <= _ARGUMENTS_SIZE_BYTES_MAX and _SCALARS.issuperset(map(type, arguments)):
             if len(self.arguments) >= _ARGUMENTS_MAX:
                 self.arguments.clear()
             self.arguments[payload] = arguments
         return arguments
+
+    def _present_sibling(self, type_url: str, payload: bytes, extra: pb.TurnExtra) -> tuple[str, bytes]:
+        """Reads a losing sibling for `resolve` like a stored state, because another release may have written it."""
+        kind, parameters = self.record.spec.state, self.action.signature.parameters
+        is_from_node = extra.caller.name == self.record.ref.name and not extra.is_queued
+        if (
+            is_from_node
+            and isinstance(kind, OpaqueType)
+            and [each.annotation for each in parameters] == [kind.annotation]
+        ):
+            return kind.read(type_url, payload).known
+        return type_url, payload
 
 
 class Turn(NamedTuple):

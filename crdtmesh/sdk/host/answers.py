@@ -59,6 +59,7 @@ class Answers:
         refusal: str = "",
         traceback: str = "",
         is_final: bool = False,
+        is_unreadable: bool = False,
     ) -> None:
         """Queues the failure of a turn. `refusal` is the machine-readable reason if the handler raised `Refused`."""
         text = message if len(message) <= _MESSAGE_CHARS_MAX else message[: _MESSAGE_CHARS_MAX - 1] + "…"
@@ -71,6 +72,7 @@ class Answers:
                 refusal=refusal,
                 traceback=traceback,
                 is_final=is_final,
+                is_unreadable=is_unreadable,
             )
         )
 

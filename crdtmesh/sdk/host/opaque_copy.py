@@ -123,7 +123,10 @@ class OpaqueCopy:
         Raises:
             TypeError: the turn also changed the state directly, which a rebuild from the events would undo.
         """
-        if journal.is_rebuilt or (journal.folded is UNFOLDED and self._changed is None):
+        if journal.is_rebuilt:
+            self._spare = _UNSET
+            return
+        if journal.folded is UNFOLDED and self._changed is None:
             return
         if journal.folded is UNFOLDED or not self._was_sent(journal.folded):
             raise TypeError(

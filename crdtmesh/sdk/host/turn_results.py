@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from crdtmesh.crdts.errors import CrdtError, InsufficientRights
 from crdtmesh.observability import logs
-from crdtmesh.sdk.actors.binding import BindingError
+from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError
 from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.actors.opaque import StateUnreadable
 from crdtmesh.sdk.actors.responses import answered, refused
 from crdtmesh.sdk.actors.status_error import StatusError
 from crdtmesh.sdk.actors.system import ActionSpec
@@ -78,7 +79,12 @@ class TurnResults:
             record.opaque.roll_back()
         item = None if context is None else refused(context.response, error)
         refusal = _refusal(error)
-        if item is None:
+        if isinstance(error, StateUnreadable):
+            self._answers.fail(turn, f"{_describe(error)} (actor {record.ref})", is_unreadable=True)
+        elif isinstance(error, ArgumentUnreadable):
+            # `is_final` is for nodes of 0.2.0, which do not let such work wait.
+            self._answers.fail(turn, _describe(error), is_final=_is_excluded(action, error), is_unreadable=True)
+        elif item is None:
             is_job = context is not None and context.steps is not None
             if action is None and context is not None:  # invalid arguments fail before the context exists
                 action = record.spec.actions.get(context.action)

@@ -289,7 +289,7 @@ class Turns:
             if route.takes_steps:
                 call, arguments = self._streams.step(route, type_url, payload, extra)
             else:
-                arguments = route.bind(type_url, payload)
+                arguments = route.bind(type_url, payload, extra)
             state = record.state
             if state is not None and state.pending:
                 logs.event(

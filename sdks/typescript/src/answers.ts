@@ -71,6 +71,12 @@ export class Answers {
     this.#last(text.length).steps.push(create(JobStepSchema, { turn, fraction, text }))
   }
 
+  /** Marks the failure that was queued last as caused by a state or argument that this release cannot read. */
+  markUnreadable(): void {
+    const failure = this.#batches.at(-1)?.failures.at(-1)
+    if (failure) failure.isUnreadable = true
+  }
+
   /** Adds a stack trace to the failure that was queued last. */
   trace(stack: string): void {
     const failure = this.#batches.at(-1)?.failures.at(-1)

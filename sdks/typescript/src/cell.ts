@@ -6,6 +6,7 @@ import type { ActorName } from './handles.js'
 import { Opaque } from './opaque.js'
 import { decodePayload, encodePayload } from './payloads.js'
 import type { Progress } from './progress.js'
+import { refuseUnknown, Unreadable } from './releases.js'
 import { isExcluded } from './retry.js'
 import { Replicated } from './states.js'
 import type { Turn } from './turn.js'
@@ -23,6 +24,8 @@ export interface Task {
   context: Turn
   /** Set if the turn is a job. */
   progress?: Progress | undefined
+  /** Whether the turn can wait for another release: a durable call, a durable message or a job. */
+  isQueued?: boolean
   isCancelled?: boolean
   onEnd(): void
 }
@@ -94,9 +97,9 @@ export class Cell {
     try {
       if (task.isCancelled) throw new Error('the caller stopped waiting before the turn started')
       if (this.#fault) throw this.#fault
-      if (this.#state instanceof Opaque) this.#state.begin()
+      if (this.#state instanceof Opaque) this.#begin(this.#state)
       else if (this.#state instanceof Replicated && this.#state.done.length) this.#undoStray(this.#state)
-      const argument = decodePayload(task.typeUrl, task.payload)
+      const argument = this.#argumentOf(task)
       const result = handler(this.#state as never, argument, task.context)
       if (isAwaited(result)) {
         return Promise.resolve(result)
@@ -112,6 +115,24 @@ export class Cell {
     }
     task.onEnd()
     return undefined
+  }
+
+  #begin(state: Opaque<unknown>): void {
+    try {
+      state.begin()
+    } catch (cause) {
+      throw new Unreadable(`${describe(cause)} (actor ${this.actor.system}/${this.actor.name})`, { cause })
+    }
+  }
+
+  #argumentOf(task: Task): unknown {
+    try {
+      const argument = decodePayload(task.typeUrl, task.payload)
+      if (task.isQueued) refuseUnknown(argument, this.hosted?.options.schemas?.[task.action]?.argument)
+      return argument
+    } catch (cause) {
+      throw new Unreadable(`the argument of ${task.action}: ${describe(cause)}`, { cause })
+    }
   }
 
   /** Undoes changes made after a turn had ended, for example by the rest of a rejected `Promise.all`. */
@@ -142,6 +163,7 @@ export class Cell {
       const isFinal = isExcluded(this.hosted?.options.retries?.[task.action], reason)
       this.answers.fail(task.turn, describe(reason), false, '', isFinal)
     }
+    if (reason instanceof Unreadable) this.answers.markUnreadable()
     if (task.progress) this.answers.trace(stackOf(reason))
   }
 }

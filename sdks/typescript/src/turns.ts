@@ -113,6 +113,7 @@ export class Turns {
         payload: batch.payload[index] ?? new Uint8Array(),
         context,
         progress,
+        isQueued: extra?.isQueued ?? false,
         onEnd: () => {
           this.#open.delete(turn)
           if (isJob) this.#jobEnded(turn)

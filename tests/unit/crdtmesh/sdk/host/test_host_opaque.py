@@ -171,8 +171,9 @@ async def test_the_node_s_state_replaces_the_copy(node: Node) -> None:
 
 async def test_a_state_that_can_not_be_read_fails_the_turn_and_not_the_stream(node: Node) -> None:
     async with running(node) as host:
-        batch = await host.call(CART, "show", states=[held(CART, {"things": []})])
-        assert "Cart has no field 'things'" in batch.failures[0].message
+        batch = await host.call(CART, "show", states=[held(CART, {"items": 3})])
+        assert "Cart.items: expected a list" in batch.failures[0].message
+        assert batch.failures[0].is_unreadable
         assert ["mary", "customer", 1, {"items": []}] == answer(await host.call(MARY, "show"))
 
 
