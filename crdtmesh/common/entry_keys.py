@@ -12,6 +12,12 @@ INSTANCE_SEPARATOR: Final = "\x1f"
 SPAWNED_PREFIX: Final = "spawned\x1f"
 """Prefix of the keys in `MESH_SYSTEM` that record instances. It is followed by system, separator and name."""
 
+NAMESAKE_PREFIX: Final = "namesake\x1f"
+"""Like `SPAWNED_PREFIX`, for an instance whose name another template has too. Separator and template come last."""
+
+ALIASES_KEY: Final = "aliases"
+"""The key in `MESH_SYSTEM` of the map from new names to stored names; see `runtime.registry.aliases`."""
+
 
 def entry_key(name: str, parent: str = "") -> str:
     """Returns the storage key of an actor's state. `parent` is the template if the actor is an instance."""

@@ -26,6 +26,7 @@ from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.observability import logs
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.errors import ErrorCode
+from crdtmesh.runtime.registry.aliases import Alias, Aliases, redeclared
 
 _LOG: Final = logging.getLogger("crdtmesh.access")
 _LOGS_PER_S: Final = 10.0
@@ -85,6 +86,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Actors/RetryCalls": _OPERATORS,
     "crdtmesh.v1.Actors/DropCalls": _OPERATORS,
     "crdtmesh.v1.Actors/Schedule": _OPERATORS,
+    "crdtmesh.v1.Actors/CheckRelease": _OPERATORS,
     # These two methods also check that the caller may call the action that the job or durable call targets.
     "crdtmesh.v1.Actors/Job": _CLIENTS,
     "crdtmesh.v1.Actors/CancelCall": _CLIENTS,
@@ -229,6 +231,7 @@ class Access:
         self.needs_certificate = False
         self.has_loopback = False
         self.ticket_keys: Callable[[], Sequence[bytes]] = tuple
+        self.aliases: Aliases | None = None
         self._cluster = cluster
         self._tokens = tokens
         self._rate_max = rate_max
@@ -349,18 +352,37 @@ class Access:
         ticket, template = principal.ticket, ""
         if self.policies or ticket is not None:
             template = template_of(target)
-        if ticket is not None and not ticket.allows("call", target.system, state_key(target._replace(parent=template))):
+        if ticket is not None and not self._ticket_allows(ticket, target._replace(parent=template)):
             self.record_refusal("ticket", caller=str(principal), action=action[:64])
             return Refusal(ErrorCode.FORBIDDEN, f"the ticket is not for calls to {str(target)[:128]}")
         if not self.policies:
             return None
         actor, system = ("", "") if caller is None else (caller.name, caller.system)
         attempt = Attempt(actor, system, action, principal.judged_as, target.name, target.system)
-        reason = self.policies.refusal(attempt, template=template)
+        reason = self.policies.refusal(attempt, template=template, renamed=self._renamed(attempt, template))
         if reason is None:
             return None
         self.record_refusal("policy", reason=reason, **describe(attempt))
         return Refusal(ErrorCode.FORBIDDEN, reason)
+
+    def _all_names(self, system: str, actor: str, name: str) -> list[str]:
+        return [name] if self.aliases is None else self.aliases.all_names(Alias(system, actor, name))
+
+    def _ticket_allows(self, ticket: Ticket, target: ActorAddress) -> bool:
+        names = self._all_names(target.system, "", target.parent or target.name)
+        return any(ticket.allows("call", target.system, state_key(redeclared(target, name))) for name in names)
+
+    def _renamed(self, attempt: Attempt, template: str) -> list[Attempt]:
+        """Returns a call under all names from `was=`, so that a second name is no way around a policy."""
+        if self.aliases is None or not self.aliases.stored:
+            return []
+        targets = self._all_names(attempt.target_system, "", template or attempt.target_actor)
+        return [
+            attempt._replace(actor=caller, target_actor=target, action=action)
+            for caller in self._all_names(attempt.actor_system, "", attempt.actor)
+            for target in {*targets, attempt.target_actor}
+            for action in self._all_names(attempt.target_system, targets[0], attempt.action)
+        ]
 
     def record_refusal(self, why: str, **fields: str) -> None:
         """Counts a refusal under the reason `why`, and logs it with these fields at a limited rate."""

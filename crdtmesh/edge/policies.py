@@ -151,14 +151,16 @@ class Policies:
             raise ConfigError(f"{folder}: at most {POLICIES_MAX} policies expected, got {len(paths)}")
         return cls(Policy.parse(path.name, _text(path)) for path in paths)
 
-    def refusal(self, attempt: Attempt, *, template: str = "") -> str | None:
+    def refusal(self, attempt: Attempt, *, template: str = "", renamed: Iterable[Attempt] = ()) -> str | None:
         """Returns why a call is forbidden, or None if it is allowed. O(policies).
 
         Args:
             attempt: the call.
             template: the template of the called actor, if any. A policy matches if it names the actor or its template.
+            renamed: the same call under the other names of its actors and its action, which a policy may use too.
         """
         attempts = [attempt, attempt._replace(target_actor=template)] if template else [attempt]
+        attempts += renamed
         for policy in self._deny:
             if any(map(policy.matches, attempts)):
                 return f"policy {policy.name} denies it"

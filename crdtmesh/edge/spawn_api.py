@@ -57,9 +57,10 @@ class Spawned(NamedTuple):
 
 
 class SpawnApi:
-    """Invokes and spawns actors for requests in Spawn's messages."""
+    """Invokes and spawns actors for requests in Spawn's messages. For `is_exact`, see `invocation_from`."""
 
-    def __init__(self, engine: Engine, pending: PendingCalls, access: Access) -> None:
+    def __init__(self, engine: Engine, pending: PendingCalls, access: Access, *, is_exact: bool = False) -> None:
+        self._is_exact = is_exact
         self._access = access
         self._engine = engine
         self._pending = pending
@@ -81,7 +82,7 @@ class SpawnApi:
                 empty, the actor's type URL is kept.
         """
         wall_ms = self._engine.agreed_ms()
-        asked = invocation_from(request, system=system, wall_ms=wall_ms)
+        asked = invocation_from(request, system=system, wall_ms=wall_ms, is_exact=self._is_exact)
         if JOB_METADATA in asked.metadata and not asked.scheduled_ms:
             asked = asked._replace(scheduled_ms=wall_ms)  # a job begins as a durable call
         unserved = _unserved(asked)
@@ -165,7 +166,8 @@ class SpawnApi:
         if subscriptions and (failure := await self._subscriptions_awaited(subscriptions)) is not None:
             return _not_spawned(failure.message, failure.code, Outcome.UNKNOWN)  # the instances already exist
         for instance in instances if wanted else ():
-            reply = await self._pending.restore(instance, wanted)
+            actor = self._engine.runtime.instances.spawned(instance, (instance.parent,))
+            reply = await self._pending.restore(actor, wanted)
             if isinstance(reply, CallFailure):
                 return _not_spawned(reply.message, reply.code, Outcome.UNKNOWN)  # the instances already exist
         accepted = protocol_pb2.RequestStatus(status=protocol_pb2.OK, message=ACCEPTED)

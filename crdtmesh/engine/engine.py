@@ -21,6 +21,7 @@ from crdtmesh.engine.action_times import Answers
 from crdtmesh.engine.caller_names import CallerNames
 from crdtmesh.engine.commit_tickets import CommitTickets
 from crdtmesh.engine.commits import Commits
+from crdtmesh.engine.own_host import OwnHost
 from crdtmesh.engine.ports import CallerSink, Counters, Hooks, HostSink, SubscriberSink
 from crdtmesh.engine.replica_requests import ReplicaRequests
 from crdtmesh.engine.reports import Reports
@@ -127,6 +128,7 @@ class Engine:
         runtime.name_callers(self.caller_names.of)
         self._flushed: list[asyncio.Future[None]] = []
         self._drained = asyncio.Event()
+        self.own_host = OwnHost()
         self.shutdown_begun = asyncio.Event()
         self._reports = Reports(self.hooks, self.counters)
         self.client_rejected = self._reports.client_rejected

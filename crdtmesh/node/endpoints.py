@@ -50,6 +50,7 @@ class Endpoints:
         self._security = security
         self._closing = closing
         self.pending = PendingCalls(engine)
+        security.access.aliases = engine.runtime.instances.aliases
         self._spawn = SpawnApi(engine, self.pending, security.access)
 
     async def start_grpc(self, cluster: asyncio.Future[ClusterView], announcer: Announcer) -> None:

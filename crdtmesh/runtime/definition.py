@@ -205,6 +205,8 @@ class ActorDefinition:
         records_states: its events record the state after each turn, instead of the call.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
         retries: (action, its retry policy as a job, durable call or subscriber).
+        was: the actor's earlier names; see `registry.renames`.
+        actions_were: (action, its earlier names).
     """
 
     address: ActorAddress
@@ -229,6 +231,8 @@ class ActorDefinition:
     records_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
+    was: tuple[str, ...] = ()
+    actions_were: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
     @property
     def type_name(self) -> str | None:

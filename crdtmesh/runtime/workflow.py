@@ -67,12 +67,14 @@ class Route(NamedTuple):
     """A turn's request to hand its call over to another actor, which then replies to the original caller.
 
     `templates` lists the templates from which that actor may have to be spawned. The first registered one is used.
+    They are for Spawn's lookup. `parent` names the template exactly.
     """
 
     kind: RouteKind
     actor: str
     action: str
     templates: tuple[str, ...]
+    parent: str = ""
 
 
 class Workflow(NamedTuple):

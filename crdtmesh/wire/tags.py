@@ -29,6 +29,9 @@ HANDLERS_TAG: Final = "crdtmesh.handlers"
 """The event classes and the earlier names of the actions in FOLLOWS_TAG, as JSON: `[["sold", ["ItemPut"], ["count"]]]`.
 The node uses them to recognise an action that was renamed."""
 
+WAS_TAG: Final = "crdtmesh.was"
+"""The earlier names of an actor and its actions, as JSON: `{"actor": ["basket"], "actions": {"put": ["add"]}}`."""
+
 IN_ORDER_TAG: Final = "crdtmesh.in-order"
 """Actions that get durable messages one at a time, in the order in which they were published: `["bill"]`."""
 
@@ -53,3 +56,6 @@ ON_CANCEL_METADATA: Final = "crdtmesh.on-cancel"
 
 EFFECTS_MAX: Final = 1_024
 """The limit of effects in one turn. Each becomes a separate call, and a mailbox holds this many."""
+
+NODE_PID_VARIABLE: Final = "_CRDTMESH_NODE_PID"
+"""The environment variable by which a node gives its own host the value for `HostBatch.node_pid`."""

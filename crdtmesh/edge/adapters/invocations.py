@@ -55,12 +55,16 @@ def address_from(actor: actor_pb2.ActorId, system: str) -> ActorAddress:
     return ActorAddress(actor.system or system, actor.name, actor.parent)
 
 
-def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wall_ms: int) -> Invocation:
+def invocation_from(
+    request: protocol_pb2.InvocationRequest, *, system: str, wall_ms: int, is_exact: bool = False
+) -> Invocation:
     """Converts a request to an `Invocation`. SDKs omit the system of an id if another field has it.
 
     Args:
         system: the actor system if the request names none.
         wall_ms: the current time, for a due time that is given as a delay.
+        is_exact: the parent is part of the actor's identity. Otherwise, or if the request has a `register_ref`, the
+            actor is looked up as in Spawn.
     """
     # This runs for every call, and accessing a missing submessage costs as much as accessing one that is set.
     name = request.actor.id
@@ -81,7 +85,7 @@ def invocation_from(request: protocol_pb2.InvocationRequest, *, system: str, wal
         caller=ActorAddress(caller.system or system, caller.name, caller.parent) if caller and caller.name else None,
         metadata=dict(metadata.items()) if metadata else _NO_METADATA,
         scheduled_ms=max(0, scheduled_ms),
-        templates=templates_of(register_ref, parent) if parent or register_ref else (),
+        templates=templates_of(register_ref, parent) if register_ref or (parent and not is_exact) else (),
     )
 
 

@@ -33,6 +33,7 @@ from crdtmesh.wire.tags import (
     REVISIONS_MAX,
     REVISIONS_TAG,
     TYPE_TAG,
+    WAS_TAG,
     WRITE_TAG,
 )
 
@@ -120,6 +121,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
     # A timer's `seconds` field holds milliseconds. A timer's action can also be called by its name.
     actions = {action.name for action in actor.actions} | {timer.action.name for timer in actor.timer_actions}
     state = actor.state
+    was, actions_were = _earlier_names(name, tags.get(WAS_TAG, "{}"), actions)
     # The parent of an id is ignored at registration, because one of Spawn's SDKs puts a template's own name there.
     return ActorDefinition(
         address=ActorAddress(actor.id.system or system, actor.id.name or name),
@@ -136,14 +138,44 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         follows=_follows(name, tags.get(FOLLOWS_TAG, "[]"), actions),
         handlers=_handlers(name, tags.get(HANDLERS_TAG, "[]")),
         in_order=_in_order(name, tags.get(IN_ORDER_TAG, "[]"), actions),
-        is_eager=actor.HasField("metadata"),
+        is_eager=_is_eager(actor),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
         revisions_max=_revisions_max(name, tags.get(REVISIONS_TAG, "0")),
         snapshot_interval_ms=settings.snapshot_strategy.timeout.timeout,
         history_ms=_history_ms(name, tags.get(HISTORY_TAG, "")),
         limits=_limits(name, tags.get(LIMITS_TAG, "[]")),
         retries=_retries(name, tags.get(RETRY_TAG, "{}")),
+        was=was,
+        actions_were=actions_were,
     )
+
+
+def _is_eager(actor: actor_pb2.Actor) -> bool:
+    """Whether an actor is activated at registration. As in Spawn, any metadata has that effect, except a rename."""
+    if list(actor.metadata.tags) == [WAS_TAG]:
+        return bool(actor.timer_actions or actor.metadata.channel_group)
+    return actor.HasField("metadata")
+
+
+def _earlier_names(
+    name: str, text: str, actions: Collection[str]
+) -> tuple[tuple[str, ...], tuple[tuple[str, tuple[str, ...]], ...]]:
+    """Parses `WAS_TAG`. Returns the earlier names of the actor, and those of each renamed action."""
+    try:
+        found = json.loads(text)
+        renamed = tuple((action, _names(was)) for action, was in sorted(found.get("actions", {}).items()))
+        if all(action in actions for action, _ in renamed):
+            return _names(found.get("actor", [])), renamed
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        pass
+    example = '{"actor": ["basket"], "actions": {"put": ["add"]}}'
+    raise RegistrationRefused(f"actor {name!r:.64}: tag {WAS_TAG} of {example} expected, got {text!r:.64}")
+
+
+def _names(found: object) -> tuple[str, ...]:
+    if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
+        raise TypeError("expected a list of names")
+    return tuple(found)
 
 
 def _crons(name: str, text: str, actions: Collection[str]) -> tuple[tuple[str, CronTimes], ...]:

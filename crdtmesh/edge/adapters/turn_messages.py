@@ -200,28 +200,34 @@ def _is_value(data: bytes, state: StateUpdate) -> bool:
     return came.SerializeToString(deterministic=True) == sent.SerializeToString(deterministic=True)
 
 
-def workflow_from(workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int) -> Workflow | None:
+def workflow_from(
+    workflow: protocol_pb2.Workflow, *, system: str, wall_ms: int, is_exact: bool = False
+) -> Workflow | None:
     """Returns the effects that a turn requests (Spawn's `Workflow`); None for the empty message that most SDKs send.
 
     Args:
         system: the actor system of actors that name none.
         wall_ms: the current time, for effects that are scheduled by a delay.
+        is_exact: see `invocation_from`.
 
     Raises:
         BadAnswer: the workflow has too many effects.
     """
     if len(workflow.effects) > EFFECTS_MAX:
         raise BadAnswer(f"at most {EFFECTS_MAX} effects an answer expected, got {len(workflow.effects)}")
-    effects = [invocation_from(effect.request, system=system, wall_ms=wall_ms) for effect in workflow.effects]
+    effects = [
+        invocation_from(effect.request, system=system, wall_ms=wall_ms, is_exact=is_exact)
+        for effect in workflow.effects
+    ]
     sent = workflow.broadcast
     broadcast = Broadcast(sent.channel_group, sent.action_name, *payload_from(sent)) if sent.channel_group else None
-    route = _route(workflow)
+    route = _route(workflow, is_exact=is_exact)
     if not effects and broadcast is None and route is None:
         return None
     return Workflow(effects, broadcast, route)
 
 
-def _route(workflow: protocol_pb2.Workflow) -> Route | None:
+def _route(workflow: protocol_pb2.Workflow, *, is_exact: bool) -> Route | None:
     kind = workflow.WhichOneof("routing")
     if kind is None:
         return None
@@ -229,4 +235,6 @@ def _route(workflow: protocol_pb2.Workflow) -> Route | None:
     if not to.actor:
         return None
     route = RouteKind.PIPE if kind == "pipe" else RouteKind.FORWARD
+    if is_exact:
+        return Route(route, to.actor, to.action_name, (), to.register_ref)
     return Route(route, to.actor, to.action_name, templates_of(to.register_ref, ""))

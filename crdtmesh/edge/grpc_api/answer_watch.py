@@ -56,7 +56,8 @@ class AnswerWatches:
             message = "a watch waits for its answers; leave out async, scheduled_to"
             raise Failed(ErrorCode.INVALID_REQUEST, message)
         on_open, on_cancel = (_taken(request, name) for name in (ON_OPEN_METADATA, ON_CANCEL_METADATA))
-        instances, asked = self._engine.runtime.instances, invocation_from(request, system=self._system, wall_ms=0)
+        instances = self._engine.runtime.instances
+        asked = invocation_from(request, system=self._system, wall_ms=0, is_exact=True)
         actor = instances.resolve(instances.spawned(asked.actor, asked.templates))
         selection = Selection(system=actor.system, key=state_key(actor), prefix="", type_name="")
         stream = self._engine.watches.open(selection, interval_ns=INTERVAL_MS * _MS_NS, token="")

@@ -52,7 +52,7 @@ class KeptCallsServicer:
     ) -> kept_calls_pb2.ListKeptCallsResponse:
         """Lists durable calls. Only operators see their arguments."""
         count = min(request.limit or ROWS, ROWS_MAX)
-        selection = Selection(request.phase, request.kind, request.actor, request.action, request.offset)
+        selection = self._selection(request)
         reply = await self._ask(lambda calls, caller, call: calls.list(caller, call, count, selection))
         found: Any = values.decode(reply[1])
         total, rows = found
@@ -65,6 +65,16 @@ class KeptCallsServicer:
             elif job is not None and job.reason and not job.is_final:  # it waits for a retry
                 call.reason, call.at_ms = job.reason, max(call.at_ms, job.due_ms)
         return response
+
+    def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
+        """Returns a request's filter, with the stored names of a renamed actor and its action."""
+        actor, action = request.actor, request.action
+        system, _, name = actor.partition("/")
+        if name:
+            aliases = self._engine.runtime.instances.aliases
+            stored = aliases.actor(ActorAddress(system, name))
+            actor, action = str(stored), aliases.action(stored, action)
+        return Selection(request.phase, request.kind, actor, action, request.offset)
 
     async def RetryCalls(  # noqa: N802
         self, request: kept_calls_pb2.KeptCallIds, context: Context
@@ -103,10 +113,12 @@ class KeptCallsServicer:
     ) -> kept_calls_pb2.ScheduleResponse:
         """Creates or replaces a cron schedule for a call."""
         wall_ms = time.time_ns() // 1_000_000
-        asked = invocation_from(request.call, system=self._system, wall_ms=wall_ms)
+        asked = invocation_from(request.call, system=self._system, wall_ms=wall_ms, is_exact=True)
         instances = self._engine.runtime.instances
         await self._spawn.host_awaited(instances.spawned(asked.actor, asked.templates))
         actor = instances.spawned(asked.actor, asked.templates) if asked.templates else instances.resolve(asked.actor)
+        actor = instances.aliases.actor(actor)
+        asked = asked._replace(action=instances.aliases.action(actor, asked.action))
         refused = self._access.check_call(actor, asked.action, None, instances.template_of)
         if refused is not None:
             raise Failed(refused.code, refused.reason)

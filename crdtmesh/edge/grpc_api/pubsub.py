@@ -46,6 +46,11 @@ def subscription_of(system: str, topic: str, name: str) -> ActorAddress:
     return actor
 
 
+def is_subscription(actor: ActorAddress) -> bool:
+    """Whether an address stands for a client's named subscription, and not for an actor."""
+    return not actor.parent and _MARK in actor.name
+
+
 class Messages:
     """Publishing and named subscriptions on one node.
 

@@ -68,7 +68,7 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, request: state_pb2.GetStateRequest, context: Context
     ) -> state_pb2.GetStateResponse:
         """Returns one entry."""
-        system, key = request.key.system or self._system, request.key.key
+        system, key = self._stored(request.key)
         refuse_private(system, key)
         level = level_from_proto(request.level, request.level_options)
         await self._await_tokens(request.after, context)
@@ -205,8 +205,8 @@ class StateServicer(state_pb2_grpc.StateServicer):
     ) -> state_pb2.DeleteStateResponse:
         """Removes an entry."""
         level = level_from_proto(request.level, request.level_options)
-        if not request.key.type and not self._types_of(request.key.system or self._system, request.key.key):
-            key, removal = EntryKey(request.key.system or self._system, request.key.key, ""), None
+        if not request.key.type and not self._types_of(*self._stored(request.key)):
+            key, removal = EntryKey(*self._stored(request.key), ""), None
         else:
             key, _ = await self._entry_update(request.key, values_pb2.Mutations())
             removal = removal_of(key.type_name)
@@ -262,7 +262,8 @@ class StateServicer(state_pb2_grpc.StateServicer):
         self, name: state_pb2.StateKey, mutations: values_pb2.Mutations, *, is_large: bool = False
     ) -> tuple[EntryKey, tuple[Operation, ...]]:
         """Validates one entry of an update, and returns its key and its operations."""
-        system, key, type_name = name.system or self._system, name.key, name.type
+        system, key = self._stored(name)
+        type_name = name.type
         if system == MESH_SYSTEM:
             message = f"system {MESH_SYSTEM!r} is the mesh's own and can only be read; name another"
             raise Failed(ErrorCode.INVALID_REQUEST, message)
@@ -277,6 +278,11 @@ class StateServicer(state_pb2_grpc.StateServicer):
             type_name = known[0].key.type_name
         registry.get(type_name)
         return EntryKey(system, key, type_name), await operations_of(mutations, is_large=is_large)
+
+    def _stored(self, name: state_pb2.StateKey) -> tuple[str, str]:
+        """Returns the system and the key of an entry. The state of a renamed actor is stored under its first name."""
+        system = name.system or self._system
+        return system, self._engine.runtime.instances.aliases.key(system, name.key)
 
     def _token(self, request: _Tokened, system: str, key: str) -> str:
         """Returns the current session token of a key's shard; empty if the request wants none."""

@@ -85,6 +85,7 @@ class StateFastPath:
         self._replica = engine.replica
         self._access = access
         self._system = system
+        self._aliases = engine.runtime.instances.aliases
         self._tell = tell
         self._caller = engine.open_caller(self)
         if (principal := current()) is not LOCAL:
@@ -124,7 +125,8 @@ class StateFastPath:
 
     def _key(self, name: state_pb2.StateKey, type_name: str = "") -> EntryKey | None:
         """Returns the entry's key, or None if the ordinary path must refuse the request or look up the type."""
-        key = EntryKey(name.system or self._system, name.key, name.type or type_name)
+        system = name.system or self._system
+        key = EntryKey(system, self._aliases.key(system, name.key), name.type or type_name)
         if key.system == MESH_SYSTEM or not key.key or SEPARATOR in key.key or not key.type_name:
             return None
         registry.get(key.type_name)

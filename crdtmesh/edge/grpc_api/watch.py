@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, cast
 
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.crdts import registry
 from crdtmesh.edge.grpc_api.context import Context
 from crdtmesh.edge.private_entries import is_private
@@ -28,6 +29,11 @@ async def watch(engine: Engine, request: state_pb2.WatchStateRequest, context: C
         request: selects the entries to watch.
         system: the actor system when the request names none.
     """
+    aliases = engine.runtime.instances.aliases
+    if request.key:
+        request.key = aliases.key(request.system or system, request.key)
+    elif INSTANCE_SEPARATOR in request.prefix:  # the instances of a template
+        request.prefix = aliases.key(request.system or system, request.prefix)
     selection = _selection(request, system)
     interval_ms = request.interval_ms if request.HasField("interval_ms") else INTERVAL_MS_DEFAULT
     stream = engine.watches.open(selection, interval_ns=interval_ms * _MS_NS, token=request.resume_token)

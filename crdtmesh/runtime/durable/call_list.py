@@ -5,6 +5,7 @@ and timers exist only in the memory of their node. A list therefore includes wha
 (`call_commands`).
 """
 
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from heapq import nsmallest
@@ -30,7 +31,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall, time_of
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.messaging.message_blocks import block_of, group_of
 from crdtmesh.runtime.registry.kernel import Kernel
-from crdtmesh.runtime.state.durable_calls import CallKind
+from crdtmesh.runtime.state.durable_calls import NOTHING, CallKind
 from crdtmesh.runtime.work_counts import WorkCount
 
 WAITING: Final = "waiting"
@@ -209,6 +210,20 @@ class CallList:
         pending += [self._waiting_row(call, report) for call in calls if call is not None]
         pending.sort(key=lambda row: row.at_ms)
         return list(_fitting([*rows, *pending[first:end]])), total
+
+    def pending(self) -> Iterator[ScheduledCall]:
+        """Yields all durable calls, jobs and messages that have not ended, and a call for each client's schedule.
+
+        The runtime may run between two items. Complexity: O(tasks) for the first item.
+        """
+        keys = [key for key, _ in self._index.items()]
+        keys += [key for _, key in self._messages.keys(sys.maxsize)]
+        for key in keys:
+            if (call := self._schedules.find(key)) is not None:
+                yield call
+        details = NOTHING._replace(kind=CallKind.SCHEDULE)
+        for cron in [cron for cron in self._crons if cron.by]:
+            yield ScheduledCall(cron.key, cron.actor, cron.action, cron.type_url, cron.payload, {}, None, details)
 
     def message_with(self, name: str) -> EntryKey | None:
         """Returns the key of the durable message with this id, or None. Only the oldest messages are searched."""

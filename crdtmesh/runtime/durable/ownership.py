@@ -30,7 +30,7 @@ from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, Kind, StateKind
+from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, StateKind
 from crdtmesh.runtime.durable.task import TaskList
 from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
@@ -171,7 +171,7 @@ class Ownership:
     def queue_of(self, task_list: TaskList) -> Queue:
         """Returns the queue, that is, the unit of ownership, that contains an actor's tasks."""
         system, name, _ = actor = task_list.actor
-        is_pool = self._instances.kind(ActorAddress(system, name)) is Kind.POOLED
+        is_pool = self._instances.is_pool(actor)
         actor = ActorAddress(system, name) if is_pool else self._instances.resolve(actor)
         if self._needs_majority(actor):
             return Queue("\x1e".join(actor), actor, actor, True)

@@ -1,8 +1,8 @@
 """The retry decision for durable calls, messages and jobs: exponential backoff with jitter, then a dead letter.
 
 A *transient* failure, such as a missing host or a full mailbox, changed nothing and is retried without limit. An
-unknown action is retried for `UPGRADE_MS_MAX`. Every other failure is an *attempt*, which counts toward the policy's
-limit.
+unknown action, or work that the host cannot read, is retried for `UPGRADE_MS_MAX`. Every other failure is an *attempt*,
+which counts toward the policy's limit.
 """
 
 from hashlib import blake2b
@@ -22,10 +22,13 @@ For calls and messages, the pause ends early if a host connects or leaves.
 """
 
 UPGRADE_MS_MAX: Final = 24 * 3_600_000
-"""How long after its due time a task is retried if its host lacks the action.
+"""How long after its due time a task is retried if its host lacks the action, or cannot read the task.
 
 The host may still run an older release of the actor. A day covers a rolling upgrade that pauses overnight.
 """
+
+UNREADABLE_PREFIX: Final = "unreadable: "
+"""Starts the stored reason of a task that its host could not read, in place of an error code."""
 
 UNKNOWN_ACTOR_NS: Final = 3_600_000_000_000
 """How long a node must have run before it dead-letters the calls of an actor that no host has declared.

@@ -403,7 +403,7 @@ class Scheduler:
 
     def _is_declared(self, actor: ActorAddress) -> bool:
         instances, absent = self._instances, self._instances.remote_offers.ever_offered
-        names = {actor._replace(parent=""), declared_as(actor), actor._replace(name=instances.template_of(actor))}
+        names = {declared_as(actor), actor._replace(name=instances.template_of(actor))}
         return any(instances.kind(name) is not None or absent(name) for name in names)
 
     # --- timers

@@ -257,7 +257,8 @@ class WorkflowRunner:
             return
         if route.kind is RouteKind.PIPE:
             type_url, payload = turn.type_url, turn.payload
-        actor = self._instances.spawned(ActorAddress(source.system, route.actor), route.templates)
+        actor = self._instances.spawned(ActorAddress(source.system, route.actor, route.parent), route.templates)
+        actor = self._instances.called_by(source, actor, route.action)
         timeout_ms = max(1, (turn.deadline_ns - now_ns) // MS_NS)
         self._routed[-turn.number] = turn
         extra = CallExtra(dict(metadata), source, hops=hops)

@@ -1,17 +1,18 @@
 """Instances of templates, and the resolution of addresses.
 
-Released SDKs address an instance in several ways: with its template as the parent, or without a parent after a spawn.
-They may also give a parent for an actor that has none. `resolve` maps all of these to one canonical address, and
-distributes the calls of a pool over its members round-robin.
+An instance is identified by its template and its name, and `resolve` never replaces a template that a caller has given.
+Spawn's SDKs identify actors by name alone, and may give a parent for an actor that has none. `spawned` converts their
+addresses where they enter.
 
-Spawned instances are stored in the system `_mesh`, so all nodes know them, even after the whole mesh restarts. Each
-entry is a first-writer-wins register that maps an instance's name to its template.
+Instances are recorded in the system `_mesh`, so all nodes know them, even after the whole mesh restarts. A
+first-writer-wins register maps each name to the template that the bare name reaches. An instance of another template
+with the same name, a *namesake*, has a record of its own.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, SPAWNED_PREFIX
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR, NAMESAKE_PREFIX, SPAWNED_PREFIX
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
@@ -19,6 +20,7 @@ from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import MESH_SYSTEM, ActorDefinition, Kind, StateKind, check_name
 from crdtmesh.runtime.errors import SpawnRefused
 from crdtmesh.runtime.messages import ActorOffer
+from crdtmesh.runtime.registry.aliases import Aliases
 from crdtmesh.runtime.registry.hosts import Hosts
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
 
@@ -34,53 +36,76 @@ class Instances:
     def __init__(self, replica: Replica, hosts: Hosts, remote_offers: RemoteOffers) -> None:
         self._replica = replica
         self._pooled_count = 0
+        self.aliases = Aliases(replica)
         self.hosts = hosts
         self.remote_offers = remote_offers
 
     def resolve(self, address: ActorAddress) -> ActorAddress:
         """Returns an actor's canonical address, or `address` itself if the actor is unknown.
 
-        A named actor takes precedence over an instance of the same name. A template can be called by its own name.
-        For a pool, each call returns the next member in turn.
+        The result has stored names (`aliases`). For a bare name, a declared actor takes precedence over an instance. A
+        template can be called by its own name. For a pool, each call returns the next member in turn.
         """
+        address = self.aliases.actor(address)
         system, name, parent = address
+        if parent not in ("", name):
+            return address
         bare = ActorAddress(system, name)
         kind = self.kind(bare)
         if kind is Kind.POOLED:
             self._pooled_count += 1
             return ActorAddress(system, f"{name}-{self._pooled_count % POOL_SIZE + 1}", name)
-        if kind is not None and (kind is not Kind.UNNAMED or parent in {"", name}):
+        if kind is not None:
             return bare
-        if parent and self.is_template(ActorAddress(system, parent)):
-            return address
-        template = self._template(system, name)
-        return ActorAddress(system, name, template) if template else address
+        template = None if parent else self._template(system, name)
+        return self.aliases.actor(ActorAddress(system, name, template)) if template else address
+
+    def is_pool(self, address: ActorAddress) -> bool:
+        """Whether an address names a whole pool, so that `resolve` would choose a member."""
+        return address.parent in ("", address.name) and self.kind(address._replace(parent="")) is Kind.POOLED
+
+    def is_shadowed(self, instance: ActorAddress) -> bool:
+        """Whether a named actor has an instance's name. Spawn's lookup, and nodes of 0.2.0, then reach that actor."""
+        return self.kind(instance._replace(parent="")) not in (None, Kind.UNNAMED)
 
     def template_of(self, address: ActorAddress) -> str:
         """Returns the name of an instance's template; empty if the actor is not an instance."""
-        if self.kind(ActorAddress(address.system, address.name)) is Kind.POOLED:
-            return ""
-        return self.resolve(address).parent
+        return "" if self.is_pool(address) else self.resolve(address).parent
 
     def spawned(self, actor: ActorAddress, templates: Sequence[str]) -> ActorAddress:
-        """Returns the address of an actor that may be an instance of one of `templates`.
+        """Looks up an actor as Spawn does, given the templates that it may be an instance of.
 
-        The first known template becomes its parent. If none is known, the address is returned unchanged.
+        A named actor comes first, then the first known template, then the template that is recorded for the name.
+        Without `templates`, or without a match, the address is returned unchanged.
         """
+        if not templates:
+            return actor
+        if self.is_shadowed(actor):
+            return actor._replace(parent="")
         for template in templates:
             if self.is_template(ActorAddress(actor.system, template)):
                 return actor._replace(parent=template)
-        return actor
+        return actor._replace(parent=self._template(actor.system, actor.name) or actor.parent)
+
+    def called_by(self, source: ActorAddress, target: ActorAddress, action: str) -> ActorAddress:
+        """Returns the target of a turn's call. An instance that calls one of its actions by its own name means itself.
+
+        A named actor keeps its name even then, because it has no other address.
+        """
+        if not source.parent or target != source._replace(parent="") or self.is_shadowed(source):
+            return target
+        own = self.described(declared_as(source))
+        return source if own is not None and self.aliases.action(source, action) in own.actions else target
 
     def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> None:
-        """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known instances.
+        """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known names.
 
         Raises:
             RegistrationRefused: an instance's name is invalid. No instance was stored.
             SpawnRefused: a template is unknown. No instance was stored.
             ReplicationError: the node is read-only. No instance was stored.
         """
-        spawned = [self._from_template(address) for address in instances if address.parent]
+        spawned = [self.aliases.actor(self._from_template(address)) for address in instances if address.parent]
         for address in spawned:
             check_name("actor", address.name)
             if not self.is_template(ActorAddress(address.system, address.parent)):
@@ -89,7 +114,8 @@ class Instances:
                     f"none is known; register it first"
                 )
         for address in spawned:
-            self.remember(address, wall_ms=wall_ms)
+            if self._template(address.system, address.name) is None:
+                self.remember(address, wall_ms=wall_ms)
 
     def _from_template(self, instance: ActorAddress) -> ActorAddress:
         """Returns an instance's address with a template as its parent.
@@ -112,7 +138,7 @@ class Instances:
 
     def kind(self, address: ActorAddress) -> Kind | None:
         """Returns the kind that a local host or another node declares for an actor; None if it is undeclared."""
-        offer = self.described(address)
+        offer = self.described(self.aliases.actor(address))
         return None if offer is None else offer.kind
 
     def has_state(self, address: ActorAddress) -> bool:
@@ -135,17 +161,24 @@ class Instances:
         if self.kind(instance._replace(parent="")) is not None:
             return "an actor of its own"
         template = self._template(instance.system, instance.name)
-        return "" if template in {None, instance.parent} else f"an instance of {template!r}"
+        return "" if template in {None, self.aliases.actor(instance).parent} else f"an instance of {template!r}"
 
     def remember(self, instance: ActorAddress, *, wall_ms: int) -> None:
-        """Records in the replicated state which template an instance belongs to, unless its name is already recorded.
+        """Records in the replicated state which template an instance belongs to, unless that is already recorded.
 
         Raises:
             ReplicationError: nothing was changed.
         """
-        if self._template(instance.system, instance.name) is None:
-            key = _key(instance.system, instance.name)
+        is_first = self._template(instance.system, instance.name) is None
+        if is_first or not self.is_recorded(instance):
+            key = _key(instance.system, instance.name) if is_first else _namesake_key(instance)
             self._replica.update(key, [Operation("set", (instance.parent,))], ticket=None, wall_ms=wall_ms)
+
+    def is_recorded(self, instance: ActorAddress) -> bool:
+        """Whether an instance was spawned or called, and not deleted since."""
+        if self._template(instance.system, instance.name) == instance.parent:
+            return True
+        return self._recorded(_namesake_key(instance)) is not None
 
     def forget(self, instance: ActorAddress, *, wall_ms: int) -> bool:
         """Removes the replicated record of which template an instance belongs to. Returns True if there was one.
@@ -153,30 +186,29 @@ class Instances:
         Raises:
             ReplicationError: nothing was changed.
         """
-        if not instance.parent or self._template(instance.system, instance.name) != instance.parent:
-            return False
-        key = _key(instance.system, instance.name)
-        self._replica.update(key, [Operation("clear", ())], ticket=None, wall_ms=wall_ms)
-        return True
+        keys = (_key(instance.system, instance.name), _namesake_key(instance))
+        found = [key for key in keys if self._recorded(key) == instance.parent]
+        for key in found:
+            self._replica.update(key, [Operation("clear", ())], ticket=None, wall_ms=wall_ms)
+        return bool(found)
 
     def remembered(self, key: EntryKey) -> ActorAddress | None:
         """Returns an instance's address if `key` is the entry that records its template; otherwise None."""
-        if not key.key.startswith(SPAWNED_PREFIX):
-            return None
-        system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
-        template = self._template(system, name)
-        return None if template is None else ActorAddress(system, name, template)
+        named = _named_in(key)
+        template = None if named is None else self._recorded(key)
+        return None if named is None or template is None else ActorAddress(*named, template)
 
     def forgotten(self, key: EntryKey) -> tuple[str, str] | None:
         """Returns (system, name) if `key` recorded the template of an instance that is now deleted; otherwise None."""
-        if not key.key.startswith(SPAWNED_PREFIX):
-            return None
-        system, _, name = key.key.removeprefix(SPAWNED_PREFIX).partition(INSTANCE_SEPARATOR)
-        return (system, name) if self._template(system, name) is None else None
+        named = _named_in(key)
+        return named if named is not None and self._recorded(key) is None else None
 
     def _template(self, system: str, name: str) -> str | None:
+        return self._recorded(_key(system, name))
+
+    def _recorded(self, key: EntryKey) -> str | None:
         try:
-            view = self._replica.read(_key(system, name))
+            view = self._replica.read(key)
         except UnicodeEncodeError:  # no entry can have such a name
             return None
         value = None if view is None else view.value()
@@ -185,3 +217,15 @@ class Instances:
 
 def _key(system: str, name: str) -> EntryKey:
     return EntryKey(MESH_SYSTEM, f"{SPAWNED_PREFIX}{system}{INSTANCE_SEPARATOR}{name}", _TYPE)
+
+
+def _namesake_key(instance: ActorAddress) -> EntryKey:
+    return EntryKey(MESH_SYSTEM, NAMESAKE_PREFIX + INSTANCE_SEPARATOR.join(instance), _TYPE)
+
+
+def _named_in(key: EntryKey) -> tuple[str, str] | None:
+    """Returns the system and the name in the key of an instance's record; None for any other key."""
+    if not key.key.startswith((SPAWNED_PREFIX, NAMESAKE_PREFIX)):
+        return None
+    _, system, *names = key.key.split(INSTANCE_SEPARATOR)
+    return (system, names[0]) if names else None

@@ -20,6 +20,7 @@ from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.registry.unreadable_work import UnreadableWork
 from crdtmesh.runtime.state.history.rows import ViewTable
 from gossip.timers import Timers
 
@@ -71,6 +72,7 @@ class Kernel:
         name_of: returns the display name of a turn's caller.
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         gate: says whether all members support the features that version 0.2.0 lacks.
+        unreadable: the queued work that local hosts could not read.
         earlier_runs: the replica ids under which this node wrote before.
     """
 
@@ -86,6 +88,7 @@ class Kernel:
         self.awaited_rights: frozenset[EntryKey] = frozenset()
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.gate: Final = FeatureGate()
+        self.unreadable: Final = UnreadableWork()
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of

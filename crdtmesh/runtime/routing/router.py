@@ -258,8 +258,9 @@ class Router:
         if turn.node and turn.caller is not None and turn.caller.id is None and self._place_consumer(turn, now_ns):
             return
         address = self._instances.resolve(turn.call[1])
-        if address is not turn.call[1]:
-            turn.call = (turn.call[0], address, *turn.call[2:])
+        action = self._instances.aliases.action(address, turn.call[2])
+        if address is not turn.call[1] or action != turn.call[2]:
+            turn.call = (turn.call[0], address, action, *turn.call[3:])
         if self._holds_or_refuses(turn, address, now_ns):
             return
         if turn.call[6] is not None and turn.call[6].scheduled_ms:

@@ -16,7 +16,7 @@ from crdtmesh.common.levels import (
 )
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.state.operation_ids import check_operation_id
-from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.definition import READ_ACTIONS, ActorDefinition, StateKind, check_name
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import RESTORE, CallExtra
@@ -45,6 +45,7 @@ class Validator:
 
     def __init__(self, kernel: Kernel, replies: Replies, state_access: StateAccess, instances: Instances) -> None:
         self._placement = kernel.placement
+        self._gate = kernel.gate
         self._replies = replies
         self._state_access = state_access
         self._instances = instances
@@ -73,6 +74,10 @@ class Validator:
                 check_name("actor", address.name)
             except RegistrationRefused as error:
                 self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, str(error))
+                return True
+            refusal = self._gate.refusal("an instance with the name of a named actor")
+            if refusal and self._instances.is_shadowed(address):
+                self._replies.fail(turn, ErrorCode.INVALID_REQUEST, Outcome.NOT_APPLIED, refusal)
                 return True
         if turn.node and (problem := self._is_not_at(turn.node, address)):
             self._replies.fail(turn, *problem)
@@ -142,7 +147,9 @@ class Validator:
         if message is None:
             # Uses Spawn's error text, and adds a hint.
             message = f"Actor {address.name[:256]!r} not found on ActorSystem {address.system[:256]!r}"
-            message += self._hint(address)
+            if address.parent:
+                message += f": its template {address.parent[:256]!r} is unknown"
+            message += self._hint(declared_as(address))
             if len(self._unknown_messages) >= UNKNOWN_MESSAGES_MAX:
                 self._unknown_messages.clear()
             self._unknown_messages[address] = message

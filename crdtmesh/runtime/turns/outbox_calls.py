@@ -176,7 +176,11 @@ class OutboxCalls:
         if JOB_METADATA in metadata and at_ms > now_ms:
             # A delayed job is submitted at once, so that its id can be awaited and cancelled before it is due.
             at_ms, metadata = now_ms, {**metadata, JOB_DUE_METADATA: str(at_ms)}
-        call = stored_call(actor, effect.action, effect.type_url, effect.payload, metadata, extra.caller)
+        aliases = self._instances.aliases
+        actor = aliases.actor(actor)
+        call = stored_call(
+            actor, aliases.action(actor, effect.action), effect.type_url, effect.payload, metadata, extra.caller
+        )
         return DurableCall(at_ms, mark_if_immediate(name, at_ms, now_ms=now_ms), call)
 
     def called(self, turn: Turn, number: int, effect: Invocation, name: str = "") -> tuple[ActorAddress, CallExtra]:
@@ -191,7 +195,9 @@ class OutboxCalls:
         source, passed_on = turn.call[1], turn.call[6]
         named = effect.actor if effect.actor.system else effect.actor._replace(system=source.system)
         actor = self._instances.spawned(named, effect.templates)
-        if effect.scheduled_ms and not actor.parent and effect.templates and effect.templates[0] != actor.name:
+        actor = self._instances.called_by(source, actor, effect.action)
+        is_unknown = bool(effect.templates) and not actor.parent and not self._instances.is_shadowed(actor)
+        if effect.scheduled_ms and is_unknown and effect.templates[0] != actor.name:
             # No host declares the target's template now, but one may by the time that the call is due.
             actor = actor._replace(parent=effect.templates[0])
         metadata = {}
@@ -203,7 +209,10 @@ class OutboxCalls:
         return actor, CallExtra(metadata, effect.caller or source, scheduled_ms=effect.scheduled_ms)
 
     def _name(self, turn: Turn, number: int, effect: Invocation) -> str:
-        return call_name(self.turn_name(turn), number, effect.actor, effect.action, effect.payload)
+        # With stored names, a turn that is retried by another release gives its calls the same ids.
+        aliases = self._instances.aliases
+        actor = aliases.actor(effect.actor)
+        return call_name(self.turn_name(turn), number, actor, aliases.action(actor, effect.action), effect.payload)
 
     def turn_name(self, turn: Turn) -> str:
         """Returns the common prefix of the operation ids of a turn's outbox calls."""

@@ -43,6 +43,16 @@ export class Turn {
     this.caller = extra?.caller?.name ? fullName(extra.caller) : undefined
   }
 
+  /** The name of the actor that runs, without its system. */
+  get name(): string {
+    return this.self.name
+  }
+
+  /** The template of the instance that runs; empty for a named actor. */
+  get template(): string {
+    return this.self.parent
+  }
+
   /** The actor that runs, such as `shop/stock`. */
   get actor(): string {
     return fullName(this.self)

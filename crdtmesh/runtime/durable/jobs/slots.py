@@ -13,7 +13,7 @@ from crdtmesh.runtime.definition import JOB_CONCURRENCY_DEFAULT, StateKind
 from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
-from crdtmesh.runtime.durable.retry import UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.retry import UNKNOWN_ACTOR_NS, UNREADABLE_PREFIX, UPGRADE_MS_MAX
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
@@ -73,6 +73,13 @@ class Slots:
         if not hosts:
             node = self._least_loaded(job)[1] if may_transfer else ""
             return node or None
+        if job.reason.startswith(UNREADABLE_PREFIX):
+            # No node knows which hosts run the release that can read the job, so the job visits them in turn.
+            if may_transfer and not job.is_placed and (following := self._next_node(job)):
+                return following
+            last = self._kernel.unreadable.last_host(job.actor, job.action)
+            later = [each for each in hosts if last is not None and each.id > last]
+            hosts = later or hosts
         limit = hosts[0].definition(job.actor).concurrency_limit(job.action)
         free = [
             host for host in hosts if _busy(host, kind) < limit and not (job.is_suspect and host.id in with_suspect)
@@ -120,6 +127,18 @@ class Slots:
 
     def _least_loaded(self, job: Job) -> tuple[float, str]:
         """Returns (jobs / capacity, name) of the least loaded other node that can run a job, or else (0.0, "")."""
+        return min(self._loads(job), default=(0.0, ""))
+
+    def _next_node(self, job: Job) -> str:
+        """Returns the node that follows this one, by name, among those that can run a job; empty if there is none."""
+        if not self._kernel.lease.is_current:
+            return ""
+        nodes = [node for _, node in self._loads(job)]
+        later = [node for node in nodes if node > self._kernel.placement.node]
+        return min(later or nodes, default="")
+
+    def _loads(self, job: Job) -> list[tuple[float, str]]:
+        """Returns (jobs / capacity, name) of each other reachable node that can run a job."""
         found: list[tuple[float, str]] = []
         for node, offer in self._offers.by_node(job.actor).items():
             if not _can_run(offer.actions, offer.state, job):
@@ -127,7 +146,7 @@ class Slots:
             slots = (offer.job_hosts or 0) * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
             if slots and node in self._routes.reachable:
                 found.append((self._store.index.load(job.kind, node) / slots, node))
-        return min(found, default=(0.0, ""))
+        return found
 
 
 def _can_run(actions: Collection[str], state: StateKind, job: Job) -> bool:

@@ -489,6 +489,8 @@ type HostBatch struct {
 	// The host is shutting down and wants no new jobs. It still gets other turns, because its running jobs may call its actors.
 	// It sends `leaving` after the answer of its last job, or when its drain timeout is over.
 	Finishing bool `protobuf:"varint,12,opt,name=finishing,proto3" json:"finishing,omitempty"`
+	// With `register`: the process id of the node that has started this host, or 0. That node is ready only while it has the host.
+	NodePid uint32 `protobuf:"varint,20,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
 	// With `register`: the host understands `recalled`. After `leaving`, it then gets calls until its running durable calls and
 	// messages have ended, because their handlers may call its actors.
 	ReturnsTurns  bool `protobuf:"varint,13,opt,name=returns_turns,json=returnsTurns,proto3" json:"returns_turns,omitempty"`
@@ -608,6 +610,13 @@ func (x *HostBatch) GetFinishing() bool {
 		return x.Finishing
 	}
 	return false
+}
+
+func (x *HostBatch) GetNodePid() uint32 {
+	if x != nil {
+		return x.NodePid
+	}
+	return 0
 }
 
 func (x *HostBatch) GetReturnsTurns() bool {
@@ -2102,7 +2111,9 @@ type ActorInfo struct {
 	// Names of the nodes that had a host for it when they became unreachable.
 	Lost []string `protobuf:"bytes,7,rep,name=lost,proto3" json:"lost,omitempty"`
 	// The fields of the initial state, if that is a JSON object and a host of the answering node has declared the actor.
-	StateFields   []string `protobuf:"bytes,12,rep,name=state_fields,json=stateFields,proto3" json:"state_fields,omitempty"`
+	StateFields []string `protobuf:"bytes,12,rep,name=state_fields,json=stateFields,proto3" json:"state_fields,omitempty"`
+	// The other names of a renamed actor. `id` has the name that a host of the answering node uses, or else the first name.
+	OtherNames    []string `protobuf:"bytes,20,rep,name=other_names,json=otherNames,proto3" json:"other_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2189,6 +2200,13 @@ func (x *ActorInfo) GetLost() []string {
 func (x *ActorInfo) GetStateFields() []string {
 	if x != nil {
 		return x.StateFields
+	}
+	return nil
+}
+
+func (x *ActorInfo) GetOtherNames() []string {
+	if x != nil {
+		return x.OtherNames
 	}
 	return nil
 }
@@ -3890,7 +3908,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\x0e2\x16.crdtmesh.v1.ErrorCodeR\x04code\x12.\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x14.crdtmesh.v1.OutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
-	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x84\x04\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusal\"\x9f\x04\n" +
 	"\tHostBatch\x126\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.spawn.RegistrationRequestR\bregister\x120\n" +
 	"\bbindings\x18\x02 \x03(\v2\x14.crdtmesh.v1.BindingR\bbindings\x12\x12\n" +
@@ -3904,7 +3922,8 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\aschemas\x18\n" +
 	" \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12*\n" +
 	"\x05steps\x18\v \x03(\v2\x14.crdtmesh.v1.JobStepR\x05steps\x12\x1c\n" +
-	"\tfinishing\x18\f \x01(\bR\tfinishing\x12#\n" +
+	"\tfinishing\x18\f \x01(\bR\tfinishing\x12\x19\n" +
+	"\bnode_pid\x18\x14 \x01(\rR\anodePid\x12#\n" +
 	"\rreturns_turns\x18\r \x01(\bR\freturnsTurns\"\xb1\x01\n" +
 	"\fActionSchema\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
@@ -4026,7 +4045,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x11ListActorsRequest\x12\x16\n" +
 	"\x06system\x18\x01 \x01(\tR\x06system\"D\n" +
 	"\x12ListActorsResponse\x12.\n" +
-	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\x9d\x02\n" +
+	"\x06actors\x18\x01 \x03(\v2\x16.crdtmesh.v1.ActorInfoR\x06actors\"\xbe\x02\n" +
 	"\tActorInfo\x12%\n" +
 	"\x02id\x18\x01 \x01(\v2\x15.spawn.actors.ActorIdR\x02id\x12\x1d\n" +
 	"\n" +
@@ -4036,7 +4055,9 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x05times\x18\x05 \x03(\v2\x18.crdtmesh.v1.ActionTimesR\x05times\x123\n" +
 	"\aschemas\x18\x06 \x03(\v2\x19.crdtmesh.v1.ActionSchemaR\aschemas\x12\x12\n" +
 	"\x04lost\x18\a \x03(\tR\x04lost\x12!\n" +
-	"\fstate_fields\x18\f \x03(\tR\vstateFields\"m\n" +
+	"\fstate_fields\x18\f \x03(\tR\vstateFields\x12\x1f\n" +
+	"\vother_names\x18\x14 \x03(\tR\n" +
+	"otherNames\"m\n" +
 	"\vActionTimes\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x04R\x05calls\x12\x16\n" +

@@ -94,10 +94,11 @@ def test_template_is_called_by_its_own_name() -> None:
         assert CUSTOMER == answer(host, b"x")
 
 
-def test_parent_of_a_named_actor_is_ignored() -> None:
+def test_spawn_lookup_ignores_the_parent_of_a_named_actor() -> None:
     node = alone()
     host = node.connect(definition(ECHO))
-    node.call(ActorAddress(SYSTEM, "echo", "other"), "echo")
+    named = ActorAddress(SYSTEM, "echo", "other")
+    node.call(node.runtime.instances.spawned(named, (named.parent,)), "echo")
     (turn,) = host.take()
     assert ECHO == turn.actor
 
