@@ -262,6 +262,11 @@ class Agent:
             await discovery.close()
         await self._start_discoveries()
 
+    def retry_joins(self) -> None:
+        """Ends the backoff of all discovered addresses. Use it when the cause of failed joins has been fixed."""
+        if self._seeker is not None:
+            self._seeker.reset_backoff()
+
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replaces this node's tags and announces them.
 

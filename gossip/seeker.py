@@ -34,6 +34,10 @@ class Seeker:
         if endpoint != self._swim.local.endpoint and self._candidates.offer(endpoint, now_ns=self._driver.now_ns()):
             self._contact_candidates()
 
+    def reset_backoff(self) -> None:
+        """Has the next round contact all candidates."""
+        self._candidates.reset_backoff(now_ns=self._driver.now_ns())
+
     async def run(self, interval_s: float) -> None:
         """Periodically contacts the discovered candidates, and also the join list while this node is alone.
 

@@ -35,7 +35,7 @@ GROUPS: Final = {
     },
     "Operate a cluster": {
         "status": ("node.status", "Show a node's health, peers and warnings."),
-        "members": ("node.members", "List the cluster's members, or remove a member permanently."),
+        "members": ("security.members", "List the cluster's members, or remove or lock out a member."),
         "warnings": ("node.warnings", "Explain a warning from the log, and what to do about it."),
         "ui": ("node.ui", "Open the web UI of a local or remote node."),
         "leave": ("node.leave", "Leave the mesh gracefully and stop the node."),

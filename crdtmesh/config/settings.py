@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
+from crdtmesh.common.bind_targets import BindTarget
 from crdtmesh.common.database_urls import DatabaseUrl
 from crdtmesh.common.durations import durability_ms, duration_ms
 from crdtmesh.common.levels import Level, LevelInvalid, parse_level
@@ -98,8 +99,8 @@ class NodeConfig:
         store_pool: nodes claim only stores of the same pool. Default: `system`.
         storage_key_file: keys that encrypt the store, one per line in base64; the first key encrypts. Default: the
             variable `CRDTMESH_STORAGE_KEY`, else no encryption.
-        bind: address for gossip and peer links. A non-loopback address needs a certificate and gossip keys, or
-            `insecure`.
+        bind: address, subnet or interface for gossip and peer links. Anything but a loopback address needs a
+            certificate and gossip keys, or `insecure`.
         advertise: the address that other nodes should use if `bind` is 0.0.0.0 or ::. Default: detected.
         api_bind: address of the gRPC and HTTP endpoints. Default: `bind` if it is loopback, else 127.0.0.1.
         api_loopback: also serve both endpoints on 127.0.0.1, without TLS or a token, if `api_bind` is not loopback.
@@ -126,6 +127,7 @@ class NodeConfig:
         authority: the cluster's CA certificates, PEM. Default: `IDENTITY_DIR/authority.pem`.
         certificate: this node's certificate, PEM. Default: `IDENTITY_DIR/nodes/NAME.pem`.
         certificate_key: its private key, PEM. Default: in the certificate's file.
+        certificate_renewal: whether the node renews its certificate, and those of others if it has the CA's key.
         gossip_keys: keys that encrypt gossip, one per line in base64. Default: `IDENTITY_DIR/gossip.keys`.
         gossip_label: authenticated with each encrypted packet. Default: `cluster`. Set it empty to join Serf agents,
             which have no label.
@@ -210,6 +212,7 @@ class NodeConfig:
     push_interval_ms: int = 0
     drain_timeout_s: float = 5.0
     api_loopback: bool = False
+    certificate_renewal: bool = True
 
     def __post_init__(self) -> None:
         for key in ("name", "cluster", "system"):
@@ -219,7 +222,8 @@ class NodeConfig:
                     f"{key}: expected 1 to 128 letters, digits, dots or hyphens, got {value!r:.64}; "
                     f"set it by {how_to_set(key)}"
                 )
-        for key in ("bind", "advertise", "api_bind"):
+        _check_bind(self.bind)
+        for key in ("advertise", "api_bind"):
             _check_address(key, getattr(self, key))
         if self.api_loopback and ipaddress.ip_address(self.api_address).is_unspecified:
             raise ConfigError(
@@ -334,7 +338,7 @@ class NodeConfig:
         """The effective address of the gRPC and HTTP endpoints."""
         if self.api_bind is not None:
             return self.api_bind
-        return self.bind if ipaddress.ip_address(self.bind).is_loopback else "127.0.0.1"
+        return self.bind if BindTarget.parse(self.bind).is_loopback else "127.0.0.1"
 
     def dump(self) -> dict[str, Any]:
         """Returns the settings as plain values, without secrets. Default folders, sockets and `api_bind` are set."""
@@ -407,6 +411,16 @@ def _rule(setting: str, rule: str, read: Callable[[str], V]) -> tuple[str, V]:
             f"set it by {how_to_set(setting)}"
         )
     return pattern, found
+
+
+def _check_bind(value: str) -> None:
+    try:
+        BindTarget.parse(value)
+    except ValueError:
+        raise ConfigError(
+            f"bind: expected an IP address, a subnet such as 192.168.1.0/24 or an interface such as eth0, got "
+            f"{value!r:.64}; set it by {how_to_set('bind')}"
+        ) from None
 
 
 def _check_address(key: str, value: str | None) -> None:

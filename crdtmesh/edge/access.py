@@ -16,11 +16,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
 from crdtmesh.edge.policies import Attempt, Policies, describe
 from crdtmesh.identity.errors import TicketExpired
-from crdtmesh.identity.names import parse
+from crdtmesh.identity.names import Name, parse
+from crdtmesh.identity.revocations import RevocationList
 from crdtmesh.identity.tickets import Ticket, is_ticket, read_ticket
 from crdtmesh.identity.tokens import TokenEntry, hash_of
 from crdtmesh.observability import logs
@@ -47,12 +49,17 @@ class Principal:
         name: the name in the token or certificate. With a ticket, the name of the caller that requested the ticket.
         token: the hash of the caller's token; empty if it used none.
         ticket: the access ticket that limits the caller's rights, if it used one.
+        ticket_text, certificate: the ticket or the client certificate as it was presented, to check it again later.
+        holder: the name in that certificate.
     """
 
     role: str
     name: str
     token: str = field(default="", compare=False, repr=False)
     ticket: Ticket | None = None
+    ticket_text: str = field(default="", compare=False, repr=False)
+    holder: Name | None = field(default=None, compare=False)
+    certificate: bytes = field(default=b"", compare=False, repr=False)
 
     def __str__(self) -> str:
         return f"{self.role}/{self.name}" if self.name else self.role
@@ -114,6 +121,7 @@ METHODS: Final[Mapping[str, frozenset[str]]] = {
     "crdtmesh.v1.Cluster/Explain": _READERS,
     "crdtmesh.v1.Cluster/Changes": _READERS,
     "crdtmesh.v1.Cluster/RemoveMember": _OPERATORS,
+    "crdtmesh.v1.Cluster/Revoke": _OPERATORS,
     "crdtmesh.v1.Cluster/Leave": _OPERATORS,
     # The method itself checks which rights the caller may put into a ticket.
     "crdtmesh.v1.Tickets/Issue": _READERS,
@@ -201,6 +209,7 @@ class Access:
         cluster: the name of the cluster whose certificates are accepted.
         tokens: returns the current tokens, by hash.
         policies: restrict calls to actors.
+        revocations: bans client certificates, and the tickets that their holders have requested.
         is_open: whether every caller at the TCP ports is treated as local, as on loopback.
         is_public: whether that includes clients on other machines (`--insecure`). Proxy headers are then ignored.
         rate_max: requests and calls per second that one non-local client may make; 0 for no limit.
@@ -212,12 +221,13 @@ class Access:
         ticket_keys: returns the keys for access tickets. The first key signs, and all of them verify.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - options by name
         self,
         cluster: str,
         *,
         tokens: Callable[[], Mapping[str, TokenEntry]] = dict,
         policies: Policies | None = None,
+        revocations: RevocationList | None = None,
         is_open: bool = True,
         is_public: bool = False,
         rate_max: int = 0,
@@ -234,6 +244,7 @@ class Access:
         self.aliases: Aliases | None = None
         self._cluster = cluster
         self._tokens = tokens
+        self._revocations = revocations
         self._rate_max = rate_max
         self._budgets: dict[Principal, _Budget] = {}
         # The caller of each open stream, by the function that ends the stream.
@@ -249,6 +260,7 @@ class Access:
         is_local: bool,
         authorization: str = "",
         uris: Iterable[str] = (),
+        certificate: bytes = b"",
         host: str = "",
         foreign: str = "",
     ) -> None:
@@ -259,6 +271,7 @@ class Access:
             is_local: whether the request came over a Unix socket, or over the listener of `has_loopback`.
             authorization: the `Authorization` header; empty if there is none.
             uris: the names in the client's verified certificate.
+            certificate: that certificate, in PEM or DER.
             host: the client's address, for the log.
             foreign: the name of a header which shows that a web page or a proxy sent the request; empty if there is
                 none.
@@ -270,7 +283,7 @@ class Access:
             _CURRENT.set(LOCAL)
             return
         try:
-            principal = self._principal(authorization, uris)
+            principal = self._principal(authorization, uris, certificate)
         except TicketExpired as expired:
             self.record_refusal("ticket_expired", host=host, method=method)
             raise Forbidden(str(expired), is_expired=True) from None
@@ -279,6 +292,9 @@ class Access:
             expected = "a ticket or a token" if foreign else "a token or a client certificate"
             why = f": the {foreign} header shows that a web page or a proxy sent this" if foreign else ""
             raise Forbidden(f"{expected} of this cluster expected{why}", is_anonymous=True)
+        if self._is_revoked(principal):
+            self.record_refusal("revoked", host=host, method=method, caller=str(principal))
+            raise Forbidden("the client certificate is revoked", is_anonymous=True)
         if principal.role not in METHODS.get(method, _OPERATORS):
             self.record_refusal("role", host=host, method=method, caller=str(principal))
             raise Forbidden(f"{principal} may not do this; its role does not allow it")
@@ -311,7 +327,7 @@ class Access:
 
     @contextmanager
     def lasting(self, end: Callable[[], object]) -> Iterator[None]:
-        """Registers a stream for the duration of the block. `recheck` calls `end` once the token is invalid."""
+        """Registers a stream for the duration of the block. `recheck` calls `end` once its credentials are void."""
         self._streams[end] = current()
         try:
             yield
@@ -319,10 +335,13 @@ class Access:
             self._streams.pop(end, None)
 
     def recheck(self) -> None:
-        """Ends streams whose token was revoked or has expired."""
+        """Ends streams whose token has ended, whose certificate is revoked, or whose ticket's key is withdrawn."""
         for end, principal in list(self._streams.items()):
             if principal.token and self._entry(principal.token) is None:
                 self.record_refusal("token_ended", caller=str(principal))
+                end()
+            elif self._is_revoked(principal) or self._has_void_ticket(principal):
+                self.record_refusal("revoked", caller=str(principal))
                 end()
 
     def spoken_for(self, caller: ActorAddress | None) -> ActorAddress | None:
@@ -411,19 +430,36 @@ class Access:
         entry = self._tokens().get(token)
         return entry if entry is not None and self._wall_s() < entry.expires_s else None
 
-    def _principal(self, authorization: str, uris: Iterable[str]) -> Principal | None:
+    def _is_revoked(self, principal: Principal) -> bool:
+        revocations = self._revocations
+        if revocations is None:
+            return False
+        if principal.holder is not None and revocations.bans(principal.holder, principal.certificate):
+            return True
+        issuer = None if principal.ticket is None else parse(f"spiffe://{self._cluster}/{principal.ticket.issuer}")
+        return issuer is not None and revocations.is_revoked(issuer)
+
+    def _has_void_ticket(self, principal: Principal) -> bool:
+        """Returns whether a ticket's key has been removed. Its expiry does not matter to an open stream."""
+        return bool(principal.ticket_text) and read_ticket(principal.ticket_text, self.ticket_keys(), now_s=0) is None
+
+    def _principal(self, authorization: str, uris: Iterable[str], certificate: bytes) -> Principal | None:
+        names = list(uris)
+        name = parse(names[0]) if len(names) == 1 else None
+        # The certificate is recorded even beside a token, because an endpoint may require both.
+        principal = partial(Principal, holder=name, certificate=certificate)
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() == "bearer" and is_ticket(token.strip()):
             ticket = read_ticket(token.strip(), self.ticket_keys(), now_s=self._wall_s())
-            return None if ticket is None else Principal("ticket", ticket.issuer, ticket=ticket)
+            return (
+                None if ticket is None else principal("ticket", ticket.issuer, ticket=ticket, ticket_text=token.strip())
+            )
         if scheme.lower() == "bearer":
             hashed = hash_of(token.strip())
             entry = self._entry(hashed)
             if entry is not None:
-                return Principal(entry.role, entry.name, hashed)
-        names = list(uris)
-        name = parse(names[0]) if len(names) == 1 else None
+                return principal(entry.role, entry.name, hashed)
         if name is None or name.cluster != self._cluster:
             return None
         # A node's certificate is only valid for links. The node's operator can use a token at the endpoints.
-        return None if name.role == "node" else Principal(name.role, name.name)
+        return None if name.role == "node" else principal(name.role, name.name)

@@ -123,6 +123,10 @@ class Authority:
                 return uri.removeprefix("spiffe://")
         raise IdentityError("the authority's certificate names no cluster; it was not made by crdtmesh certs init")
 
+    def signature(self, data: bytes) -> bytes:
+        """Signs a record of the revocation list."""
+        return self._key.sign(data, ec.ECDSA(hashes.SHA256()))
+
     def sign(self, request: bytes, name: Name, *, now: dt.datetime, days: int = CERTIFICATE_DAYS) -> bytes:
         """Certifies the public key of a signing request under `name`; names in the request are ignored.
 

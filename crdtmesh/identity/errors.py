@@ -2,6 +2,7 @@
 
 MeshError
 └── IdentityError          a certificate, key or token can't be made or used
+    ├── RenewalRefused     a signing request or a renewed certificate breaks a rule of renewal
     └── TicketExpired      a ticket of this cluster has expired
 """
 
@@ -14,3 +15,11 @@ class IdentityError(MeshError):
 
 class TicketExpired(IdentityError):
     """A ticket has expired; its signature is valid."""
+
+
+class RenewalRefused(IdentityError):
+    """A certificate was not renewed. `reason` is the name under which the refusal is counted."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason

@@ -58,6 +58,11 @@ class IdentityFolder:
         return self.path / "issued.jsonl"
 
     @property
+    def revocations(self) -> Path:
+        """The revocation list. It is not in the store, so that restoring a backup can't undo a revocation."""
+        return self.path / "revocations.txt"
+
+    @property
     def tokens(self) -> Path:
         """Hashes of the bearer tokens that clients present at non-loopback endpoints."""
         return self.path / "tokens.json"

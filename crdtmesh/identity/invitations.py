@@ -150,6 +150,15 @@ class InvitationBook:
             )
             self._write([*kept, made])
 
+    def cancel_all(self) -> None:
+        """Ends all open invitations.
+
+        Raises:
+            IdentityError: the file can't be written.
+        """
+        with locked(self._path):
+            self._write([])
+
     def has_open(self, now_s: float) -> bool:
         """Whether any invitation is open; False also when the file can't be read."""
         try:

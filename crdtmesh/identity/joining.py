@@ -7,7 +7,7 @@ sent.
 
     server   {authority}                              PEM
     client   {id, secret, name, request}              hexadecimal, hexadecimal, text, PEM
-    server   {certificate, authority, gossip_keys, cluster_secret, cluster, gossip}   or {error}
+    server   {certificate, authority, gossip_keys, cluster_secret, cluster, gossip, revocations}   or {error}
 
 Each message is a four-byte length followed by JSON. The port responds only while an invitation is open.
 """
@@ -32,15 +32,18 @@ from crdtmesh.common.pem_files import load_files, pem
 from crdtmesh.common.text_files import decode
 from crdtmesh.identity.authority import Authority, Request, expiry, fingerprint, node_behind
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.identity.files import IdentityFolder, append_line, read_secret
+from crdtmesh.identity.files import FILE_SIZE_BYTES_MAX, IdentityFolder, append_line, read_secret
 from crdtmesh.identity.invitations import InvitationBook, Refused, Token
 from crdtmesh.identity.names import Name, parse
+from crdtmesh.identity.revocations import Record, RevocationList, encode_records, parse_records
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger("crdtmesh.identity")
 
 # Many times the size of the largest message, which has certificates and sixteen keys.
 MESSAGE_SIZE_BYTES_MAX: Final = 64 * 1024
+# The server's last message also has the revocation list.
+_GRANT_SIZE_BYTES_MAX: Final = MESSAGE_SIZE_BYTES_MAX + FILE_SIZE_BYTES_MAX
 EXCHANGE_TIMEOUT_S: Final = 10.0
 # Concurrent enrolments. Few are needed, because each takes at most ten seconds and is started by hand.
 CONNECTIONS_MAX: Final = 8
@@ -59,8 +62,9 @@ class Granted:
         certificate, authority: in PEM.
         gossip_keys, cluster_secret: contents of the files of these names.
         gossip: HOST:PORT of a member to contact.
-        local_host: the new machine's address in this exchange, suitable for `--bind`.
+        local_host: the new machine's address in this exchange.
         inviter: name of the node that responded, from its certificate.
+        revocations: the revocation list; empty if the inviter runs version 0.2.0.
     """
 
     certificate: bytes
@@ -71,6 +75,7 @@ class Granted:
     gossip: str
     local_host: str
     inviter: str
+    revocations: tuple[Record, ...] = ()
 
 
 class JoinServer:
@@ -230,9 +235,15 @@ class JoinServer:
             "cluster": self._cluster,
             "gossip": self._gossip(),
         }
-        is_taken = self._is_member(holder.name) or holder.uri in _issued(self._folder)
+        revocations = RevocationList(self._folder.revocations, self._cluster, granted["authority"].encode())
+        revocations.load()
+        was_revoked = revocations.record_of(holder) is not None
+        is_taken = was_revoked or self._is_member(holder.name) or holder.uri in issued_names(self._folder)
         self._book.redeem(str(number), shown, holder.name, is_taken=is_taken, now_s=now.timestamp())
         note_issued(self._folder, holder, certificate)
+        revocations.readmit(authority, holder, certificate)
+        revocations.store()
+        granted["revocations"] = encode_records(revocations.records)
         logs.event(_LOG, logging.INFO, "identity.invitation_redeemed", name=holder.name, invitation=str(number)[:16])
         return granted
 
@@ -288,7 +299,7 @@ async def _ask(
         writer,
         {"id": token.id, "secret": token.secret, "name": name, "request": request.signing_request.decode()},
     )
-    answer = await _receive(reader)
+    answer = await _receive(reader, _GRANT_SIZE_BYTES_MAX)
     if "error" in answer:
         raise IdentityError(
             f"the node at {token.address} refuses; its log says why: the token is used up or too old, or the name "
@@ -303,6 +314,7 @@ async def _ask(
         gossip=_text(answer, "gossip").decode(),
         local_host=str(writer.get_extra_info("sockname")[0]),
         inviter=inviter,
+        revocations=parse_records(str(answer.get("revocations", ""))),
     )
 
 
@@ -333,7 +345,7 @@ def note_issued(folder: IdentityFolder, holder: Name, certificate: bytes) -> Non
     append_line(folder.issued, json.dumps(entry))
 
 
-def _issued(folder: IdentityFolder) -> frozenset[str]:
+def issued_names(folder: IdentityFolder) -> frozenset[str]:
     """The SPIFFE URIs for which certificates were issued here."""
     if not folder.issued.exists():
         return frozenset()
@@ -357,10 +369,10 @@ async def _send(writer: asyncio.StreamWriter, message: dict[str, str]) -> None:
     await writer.drain()
 
 
-async def _receive(reader: asyncio.StreamReader) -> dict[str, Any]:
+async def _receive(reader: asyncio.StreamReader, size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX) -> dict[str, Any]:
     size = int.from_bytes(await reader.readexactly(4))
-    if size > MESSAGE_SIZE_BYTES_MAX:
-        raise IdentityError(f"a message of at most {MESSAGE_SIZE_BYTES_MAX} bytes expected, got {size}")
+    if size > size_bytes_max:
+        raise IdentityError(f"a message of at most {size_bytes_max} bytes expected, got {size}")
     try:
         message = json.loads(await reader.readexactly(size))
     except (ValueError, RecursionError):

@@ -11,6 +11,7 @@ import base64
 import binascii
 import hashlib
 import json
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -24,6 +25,7 @@ KEY_SIZE_BYTES: Final = 32
 KEYS_MAX: Final = 16
 
 _HEAD: Final = "# Keys that seal gossip: the first one seals, all of them open. See docs/operations/security.md.\n"
+_ROTATION: Final = re.compile(r"^# rotation ([0-9a-f]{64})", re.MULTILINE)
 
 
 def read_keys(path: Path) -> list[bytes]:
@@ -60,9 +62,22 @@ def parse_keys(data: bytes) -> list[bytes]:
     return list(dict.fromkeys(keys))
 
 
-def encode_keys(keys: Sequence[bytes]) -> bytes:
-    """The contents of a file with these keys."""
-    return (_HEAD + "".join(f"{base64.b64encode(key).decode()}\n" for key in keys)).encode()
+def encode_keys(keys: Sequence[bytes], rotation: str = "") -> bytes:
+    """The contents of a file with these keys. `rotation` is what `read_rotation` will return."""
+    lines = [base64.b64encode(key).decode() for key in keys]
+    if rotation:
+        lines.insert(0, f"# rotation {rotation}")
+    return (_HEAD + "".join(f"{line}\n" for line in lines)).encode()
+
+
+def read_rotation(path: Path) -> str:
+    """Returns the key hash of the last rotation order that was applied to a valid key file, or "".
+
+    It is a comment in that file, so that it is written and copied together with the keys. A rotation by hand keeps it,
+    because the node would otherwise carry out the old order again.
+    """
+    found = _ROTATION.search(decode(read_secret(path)))
+    return "" if found is None else found[1]
 
 
 def key_id(key: bytes) -> str:

@@ -91,7 +91,7 @@ class LinkManager:
     # --- lifecycle
 
     async def start(self, host: str, port: int) -> tuple[str, int]:
-        """Starts listening for connections.
+        """Starts listening for connections. A later call moves the listener to another address.
 
         Returns:
             The bound address and port; `port` 0 picks a free one.
@@ -100,7 +100,10 @@ class LinkManager:
             OSError: the address cannot be bound.
         """
         loop = asyncio.get_running_loop()
+        previous = self._server
         self._server = await loop.create_server(self._accept, host, port)
+        if previous is not None:
+            previous.close()
         bound = self._server.sockets[0].getsockname()
         return str(bound[0]), int(bound[1])
 
@@ -141,6 +144,13 @@ class LinkManager:
             if name != self._identity.node:
                 self._set_peer(name, address)
         self._judge_waiting()
+
+    def recheck(self) -> None:
+        """Closes the connections whose certificate has been revoked or has expired. Queued messages are dropped."""
+        for connection in list(self._connections):
+            if connection.channel is not None and connection.channel.is_up:
+                self.secured(connection)
+                connection.pump()
 
     def send(self, peer: str, channel: Channel, payload: bytes) -> bool:
         """Queue a message to a peer.

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import datetime as dt
 import ssl
+import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +29,8 @@ _READ_SIZE_BYTES: Final = 16 * 1024
 
 # X509_V_ERR_CERT_NOT_YET_VALID and _HAS_EXPIRED. Machines without a clock battery often boot with a past date.
 _OUT_OF_DATE: Final = (9, 10)
+# X509_V_FLAG_NO_CHECK_TIME, which the module `ssl` does not name.
+_IGNORE_DATES: Final = 0x200000
 
 
 class TlsChannel:
@@ -86,6 +90,16 @@ class TlsChannel:
         """The name in the peer's certificate, or None if it has no name in our SPIFFE format."""
         return name_in(self._tls.getpeercert())
 
+    @property
+    def peer_certificate(self) -> bytes:
+        """The peer's certificate, in DER."""
+        return self._tls.getpeercert(binary_form=True) or b""
+
+    @property
+    def peer_expires_s(self) -> float:
+        """When the peer's certificate expires, in seconds since 1970."""
+        return ssl.cert_time_to_seconds(str((self._tls.getpeercert() or {})["notAfter"]))
+
     def _handshake(self) -> None:
         try:
             self._tls.do_handshake()
@@ -104,18 +118,30 @@ class TlsLinks:
         certificate: of this node, PEM.
         key: its private key; None if it is in the certificate's file.
         renewal: instructions for renewing this machine's certificate.
+        bans: returns whether a peer's certificate is revoked.
+        may_be_outdated: whether to accept files that have expired or are not valid yet. Peers refuse them, and so does
+            `reload`.
 
     Raises:
         IdentityError: a file can't be used, or the certificate does not name this node.
     """
 
     def __init__(
-        self, name: Name, *, authority: Path, certificate: Path, key: Path | None = None, renewal: str = ""
+        self,
+        name: Name,
+        *,
+        authority: Path,
+        certificate: Path,
+        key: Path | None = None,
+        renewal: str = "",
+        bans: Callable[[Name, bytes], bool] | None = None,
+        may_be_outdated: bool = False,
     ) -> None:
         self._name = name
         self._renewal = renewal or f"crdtmesh certs issue {name.name} --renew"
         self._files = (authority, certificate, key)
-        self._contexts = self._load()
+        self._bans = bans
+        self._contexts = self._load(may_be_outdated=may_be_outdated)
 
     def reload(self) -> None:
         """Reloads the certificate files for new connections. Existing connections are not affected.
@@ -130,12 +156,16 @@ class TlsLinks:
         return TlsChannel(self._contexts[dials], dials=dials)
 
     def certificate_refusal(self, channel: TlsChannel | None, *, dialled: str | None) -> str | None:
-        """Returns why a channel's peer is not a node of this cluster or not the dialled node, or None if it is."""
+        """Returns why the peer is not a valid node of this cluster or not the dialled node, or None if it is."""
         peer = channel.peer if channel is not None else None
-        if peer is None:
+        if channel is None or peer is None:
             return "certificate with one name spiffe://CLUSTER/node/NAME expected, got none"
         if peer.role != "node" or peer.cluster != self._name.cluster:
             return f"certificate of a node of cluster {self._name.cluster!r} expected, got {peer.uri}"
+        if self._bans is not None and self._bans(peer, channel.peer_certificate):
+            return f"the certificate of {peer.uri} is revoked"
+        if channel.peer_expires_s <= time.time():  # TLS checks this only in the handshake
+            return "the certificate with which this link began has expired"
         return None if dialled in (None, peer.name) else _another(dialled, peer)
 
     def refusal(self, peer: LinkIdentity, channel: TlsChannel | None) -> str | None:
@@ -144,7 +174,7 @@ class TlsLinks:
         is_proven = proven == Name(self._name.cluster, "node", peer.node)
         return None if is_proven else _another(peer.node, proven)
 
-    def _load(self) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    def _load(self, *, may_be_outdated: bool = False) -> tuple[ssl.SSLContext, ssl.SSLContext]:
         """Contexts for accepting and for dialling."""
         accepting, dialling = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         authority, certificate, key = self._files
@@ -164,7 +194,11 @@ class TlsLinks:
                 ) from None
         # Disable session resumption, because it would skip certificate verification.
         accepting.num_tickets = 0
+        flags = accepting.verify_flags
+        if may_be_outdated:
+            accepting.verify_flags = dialling.verify_flags = flags | _IGNORE_DATES
         self._check_own(accepting, dialling)
+        accepting.verify_flags = dialling.verify_flags = flags
         return accepting, dialling
 
     def _check_own(self, accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> None:

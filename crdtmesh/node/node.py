@@ -34,20 +34,22 @@ from crdtmesh.node.actors.own_actors import OwnActors
 from crdtmesh.node.background import start_task
 from crdtmesh.node.cores import make_replica, make_runtime
 from crdtmesh.node.data import document_compaction
-from crdtmesh.node.data.location import missed_data
+from crdtmesh.node.data.location import has_store, missed_data
 from crdtmesh.node.data.storage import NodeStorage
 from crdtmesh.node.departure import depart, depart_together, handed_over, heirs, leave, remove_member
 from crdtmesh.node.endpoints import Endpoints
 from crdtmesh.node.entry_changes import changes_of
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
+from crdtmesh.node.members.lockout import Lockout, TrustGreeter
 from crdtmesh.node.members.membership import Membership
-from crdtmesh.node.members.own_address import link_port_taken, require_own
+from crdtmesh.node.members.own_address import OwnAddress, link_port_taken
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
 from crdtmesh.node.rights import counter_rights
 from crdtmesh.node.rights.own_rights import OwnRights, begin_run, forget_run
 from crdtmesh.node.rights.rights_requests import RightsRequests
 from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.shutdown import GracePeriod
 from crdtmesh.node.store_outages import announce_outages
 from crdtmesh.node.store_pool import StorePool, finish_restore
@@ -67,7 +69,14 @@ from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.definition import MESH_SYSTEM
 from crdtmesh.version import __version__, is_compiled
-from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, SourceLag, StatusResponse, WorkStatus
+from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import (
+    Member,
+    RevokeRequest,
+    RevokeResponse,
+    SourceLag,
+    StatusResponse,
+    WorkStatus,
+)
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -257,6 +266,7 @@ class Node:
             warnings=[
                 *self._noted.shown(),
                 *self._storage.warnings(),
+                *views.expected_nodes_warnings(majority),
                 *self._pool.warnings(),
                 *(self._endpoints.contracts.warnings if self._endpoints.contracts else ()),
                 *work_warnings(work, engine.runtime.is_hosted),
@@ -280,6 +290,10 @@ class Node:
         systems = await remove_member(self._removals, self._membership, name, is_forced=is_forced)
         self._bootstrapper.go_on_without(name)
         return systems
+
+    async def revoke(self, request: RevokeRequest) -> RevokeResponse:
+        """Applies and spreads revocation records; see `ClusterView.revoke`."""
+        return await self._lockout.revoke(request)
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
         """Returns this node's explanation of an entry, and that of `peer` if given; see `ClusterView.explain`."""
@@ -313,7 +327,7 @@ class Node:
             await self._open_store()
         config = self.config
         self._security = NodeSecurity(config)
-        require_own(config)
+        self._address = OwnAddress(config, has_data=has_store(config))
         self._closing.push_async_callback(self._actors.stop)
         self._actors.start()
         self._stalls.start()
@@ -359,8 +373,7 @@ class Node:
         await self._endpoints.start_grpc(self._whole, self._announcer)
         await self._actors.tried(is_stopping=self._stop_requested.is_set)
         await self._start_membership()
-        self._closing.push_async_callback(self._security.aclose)
-        await self._security.start(lambda: self.gossip_address, self._membership.has, trust_changed=self._relink)
+        await self._start_security()
         self.metrics = Metrics(node=config.name, version=__version__, gauges=self._gauges, counts=self._counts)
         await self._endpoints.start_http(
             self, Registrations(storage.files), lambda: views.own_ports(self, self._security.listeners)
@@ -430,12 +443,32 @@ class Node:
             on_message=self._engine.peer_message,
             security=self._security.links,
         )
-        self._links.greeter = self._bootstrapper
+        self._trust = Trust(self._security, is_member=lambda name: name in self._voters.enrolled())
+        self._links.greeter = TrustGreeter(self._trust, self._bootstrapper)
+        self._security.observers.append(self._links.recheck)
         self._closing.push_async_callback(self._links.aclose)
         try:
-            self._link_endpoint = await self._links.start(config.bind, config.link_port)
+            self._link_endpoint = await self._links.start(self._address.listen_host, config.link_port)
         except OSError as error:
             raise link_port_taken(config, error) from None
+
+    async def _start_security(self) -> None:
+        security, members, gate = self._security, self._membership, self._engine.runtime.gate
+        self._closing.push_async_callback(security.aclose)
+        host = self._address.listen_host
+        await security.start(lambda: self.gossip_address, members.has, trust_changed=self._relink, host=host)
+        members.follow_address(self._rebind)
+        self._lockout = Lockout(
+            self._trust, members, self._links, enrolled=self._voters.enrolled, older=lambda: gate.older
+        )
+        self._closing.push_async_callback(self._lockout.aclose)
+        self._lockout.start(renews=self.config.certificate_renewal)
+
+    async def _rebind(self, host: str) -> None:
+        bound_host, port = self._link_endpoint
+        if host != bound_host:
+            self._link_endpoint = await self._links.start(host, port)
+        await self._security.rebind(host)
 
     def _link_down(self, peer: str, reason: CloseReason) -> None:
         self._bootstrapper.parted(peer)
@@ -456,6 +489,8 @@ class Node:
             replica=self._engine.replica,
             cuts=self._cuts,
             files=self._storage.files,
+            address=self._address,
+            trust=self._trust,
         )
         self._closing.push_async_callback(self._membership.aclose)
         await self._membership.start()
@@ -531,7 +566,7 @@ class Node:
     def _counters(self) -> dict[str, int]:
         """Returns the counters since the start, under the names that `status` shows."""
         own = (self._membership.counters(), self._links.counters.named(), self._security.counters())
-        return views.named_counters(self._engine, self._stalls, self._memory, *own)
+        return views.named_counters(self._engine, self._stalls, self._memory, *own, self._trust.counters())
 
     def _counts(self) -> Counts:
         counters = self._engine.counters

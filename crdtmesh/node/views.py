@@ -20,6 +20,7 @@ from crdtmesh.observability.descriptors import descriptors
 from crdtmesh.observability.memory import MemoryWatch
 from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.observability.stalls import StallWatch
+from crdtmesh.replication.levels import quorum
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
 from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
@@ -103,6 +104,14 @@ def majority_view(replica: Replica, present: Collection[str]) -> MajorityStatus:
         missing=tuple(name for name in listed.voters if name not in present),
         may_be_away=max(0, len(listed.voters) - listed.majority),
     )
+
+
+def expected_nodes_warnings(majority: MajorityStatus) -> Iterator[str]:
+    """Yields a warning if the reachable voters would be a majority without the setting `expected_nodes`."""
+    voters, expected = len(majority.voters), majority.expected_nodes
+    reachable, needed = voters - len(majority.missing), quorum(voters, expected_nodes=expected)
+    if voters and quorum(voters) <= reachable < needed:
+        yield Condition.TOO_FEW_FOR_EXPECTED.says(expected=expected, needed=needed, reached=reachable)
 
 
 def removal_refused(name: str, majority: MajorityStatus) -> str:

@@ -336,8 +336,17 @@ identity.not_reloaded
     A certificate, key, token or policy file is invalid. The previous version stays in force.
   > Fix the file that `reason` names.
 
+identity.needs_attention
+    A certificate or token expires soon, this node's certificate is out of date or revoked, or the revocation list
+    cannot be saved. The event is repeated daily.
+  > Do what `meaning` says; see the [runbooks](operations/runbooks.md).
+
+trust.refused
+    A revocation record, a gossip key, a renewal or its sender was refused. Nothing was changed.
+  > If `reason` is `clock`, set the clocks. Otherwise check the machine in `source`.
+
 identity.keys_not_kept
-    A query changed the gossip keys, but they cannot be saved.
+    A query or a revocation changed the gossip keys, but they cannot be saved.
   > Fix the key file before the next restart.
 
 invitation.not_removed

@@ -52,6 +52,10 @@ class Candidates:
         self._candidates[endpoint] = _Candidate(0, now_ns)
         return True
 
+    def reset_backoff(self, *, now_ns: int) -> None:
+        """Makes all candidates due."""
+        self._candidates = {endpoint: _Candidate(0, now_ns) for endpoint in self._candidates}
+
     def take_due(self, *, now_ns: int, is_member: Callable[[Endpoint], bool]) -> list[Endpoint]:
         """Returns the discovered addresses to contact now, and counts an attempt for each.
 

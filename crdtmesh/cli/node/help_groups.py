@@ -19,7 +19,7 @@ GROUPS: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "Security": (
         *("insecure", "api_auth", "api_rate_max", "identity_dir", "authority", "certificate", "certificate_key"),
-        *("gossip_keys", "gossip_label", "gossip_allow"),
+        *("certificate_renewal", "gossip_keys", "gossip_label", "gossip_allow"),
     ),
     "Storage": ("store", "store_password_file", "store_claim", "store_pool", "storage_key_file"),
     "State": (

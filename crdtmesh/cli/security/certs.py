@@ -17,6 +17,7 @@ from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import read_secret, write_secret
 from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys
 from crdtmesh.identity.names import ROLES, Name, Role, parse
+from crdtmesh.identity.revocations import RevocationList
 
 if TYPE_CHECKING:
     from crdtmesh.identity.authority import Authority
@@ -98,17 +99,16 @@ def issue(
     """Issue a certificate for a node or a client. NAME defaults to the configured node name.
 
     The private key and the certificate are written to one file. For a node, that is IDENTITY_DIR/nodes/NAME.pem, where
-    `up` looks for it.
+    `up` looks for it. A revoked name is readmitted, with the new key only.
     """
     from crdtmesh.identity.authority import expiry, new_request
-    from crdtmesh.identity.joining import note_issued
 
     config = load_config(options)
     authority = load_authority(config)
     holder = name_of(authority, role, config.name if name is None else name)
     if request is not None:
         certificate = authority.sign(_read(request), holder, now=_now(), days=days)
-        note_issued(config.identity, holder, certificate)
+        _record(config, authority, holder, certificate)
         ends = expiry(certificate).isoformat()
         show(
             output,
@@ -122,13 +122,37 @@ def issue(
     made = new_request(holder.name)
     certificate = authority.sign(made.signing_request, holder, now=_now(), days=days)
     write_secret(path, made.bundle(certificate), replaces=renew)
-    note_issued(config.identity, holder, certificate)
+    _record(config, authority, holder, certificate)
     ends = expiry(certificate).isoformat()
     show(
         output,
         [f"certificate of {holder.uri}, good until {ends}", f"  {path}"],
         {"name": holder.uri, "certificate": str(path), "expires": ends},
     )
+
+
+def _record(config: NodeConfig, authority: Authority, holder: Name, certificate: bytes) -> None:
+    """Lists a new certificate as issued, and readmits its holder if the name was revoked."""
+    from crdtmesh.identity.joining import note_issued
+
+    note_issued(config.identity, holder, certificate)
+    revocations = load_revocations(config)
+    if revocations.is_revoked(holder):
+        click.echo(f"{holder.name} was revoked, and is readmitted with this certificate's key", err=True)
+    revocations.readmit(authority, holder, certificate)
+    revocations.store()
+
+
+def load_revocations(config: NodeConfig) -> RevocationList:
+    """Loads this machine's revocation list.
+
+    Raises:
+        IdentityError: the list or the CA's certificate can't be read.
+    """
+    folder = config.identity
+    revocations = RevocationList(folder.revocations, config.cluster, _read(config.authority or folder.authority))
+    revocations.load()
+    return revocations
 
 
 def load_authority(config: NodeConfig) -> Authority:

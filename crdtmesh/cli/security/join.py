@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import shlex
 import time
 from pathlib import Path
@@ -15,6 +16,7 @@ from crdtmesh.cli.support.options import file_option, format_option, load_config
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import IdentityFolder, locked, read_secret, write_secret
+from crdtmesh.identity.revocations import RevocationList
 
 
 @click.command()
@@ -51,6 +53,9 @@ def command(
         _write(folder.authority, granted.authority, renew=renew)
         _write(folder.gossip_keys, granted.gossip_keys, renew=renew)
         _write(folder.cluster_secret, granted.cluster_secret, renew=renew)
+        revocations = RevocationList(folder.revocations, config.cluster, granted.authority)
+        revocations.merge(granted.revocations)
+        revocations.store()
         if not renew:
             write_secret(folder.inviter(config.name), granted.inviter.encode(), replaces=True)
         # The certificate is written last, because it marks the identity as complete.
@@ -96,6 +101,9 @@ def _write(path: Path, data: bytes, *, renew: bool) -> None:
 
 def _command_of(config: NodeConfig, host: str, gossip: str, identity_dir: Path | None) -> str:
     default = NodeConfig()
+    address = ipaddress.ip_address(host)
+    if not address.is_loopback:  # DHCP may give the machine another address
+        host = "0.0.0.0" if address.version == 4 else "::"  # noqa: S104 - peers must authenticate
     parts = ["crdtmesh up", f"--bind {host}", f"--join {gossip}"]
     if config.name != default.name:
         parts.append(f"--name {config.name}")

@@ -12,7 +12,7 @@ from crdtmesh.cli.security.identity import identity_options, show
 from crdtmesh.cli.support.options import load_config
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, write_secret
-from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys, key_id, read_keys, rotated
+from crdtmesh.identity.keys import KEY_SIZE_BYTES, encode_keys, key_id, read_keys, read_rotation, rotated
 
 _STEPS: Final = ("add", "use", "remove")
 
@@ -90,7 +90,7 @@ def rotate(
             raise IdentityError(f"key {key_id(new_key)} is in {path} already")
         for each in ("add", "use") if step is None else (step,):
             keys = rotated(keys, each, new_key=new_key)
-        write_secret(path, _encoded(keys, storage), replaces=True)
+        write_secret(path, _encoded(keys, storage, read_rotation(path)), replaces=True)
     _show(output, path, keys, storage)
 
 
@@ -103,8 +103,8 @@ def list_keys(storage: Path | None, output: str, **options: object) -> None:
     _show(output, path, read_keys(path), storage)
 
 
-def _encoded(keys: list[bytes], storage: Path | None) -> bytes:
-    return encode_keys(keys) if storage is None else _STORAGE_HEAD + encode_keys(keys).partition(b"\n")[2]
+def _encoded(keys: list[bytes], storage: Path | None, rotation: str = "") -> bytes:
+    return encode_keys(keys, rotation) if storage is None else _STORAGE_HEAD + encode_keys(keys).partition(b"\n")[2]
 
 
 def _show(output: str, path: Path, keys: list[bytes], storage: Path | None) -> None:

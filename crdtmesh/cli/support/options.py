@@ -39,7 +39,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "store_pool": "Claim only stores of this pool. Default: --system.",
     "storage_key_file": "Encrypt the store with the first key of this file; see crdtmesh keys generate --storage.",
     "system": "The system to use when a request names none.",
-    "bind": "Address to listen on for gossip and peer links.",
+    "bind": "Address, subnet or interface for gossip and peer links; 0.0.0.0 means all.",
     "advertise": "Address to announce to peers, if --bind is 0.0.0.0 or ::. Default: detected.",
     "api_bind": "Address of the gRPC and HTTP endpoints. Default: --bind if loopback, else 127.0.0.1.",
     "api_loopback": "Also serve both endpoints on 127.0.0.1, without TLS or a token, beside another --api-bind.",
@@ -65,6 +65,7 @@ _SETTINGS: Final[Mapping[str, str]] = {
     "authority": "The cluster's CA certificates, PEM. Default: IDENTITY_DIR/authority.pem.",
     "certificate": "This node's certificate, PEM. Default: IDENTITY_DIR/nodes/NAME.pem.",
     "certificate_key": "This node's private key, PEM. Default: in the certificate's file.",
+    "certificate_renewal": "Renew node certificates automatically, at a node that has the CA key.",
     "gossip_keys": "File of gossip encryption keys, base64, one per line. Default: IDENTITY_DIR/gossip.keys.",
     "gossip_label": (
         "Label that encrypted gossip must carry; set it empty to join Serf agents. Default: the cluster's name."
@@ -97,7 +98,9 @@ _SETTINGS: Final[Mapping[str, str]] = {
 """Help texts of the settings. Defaults that are plain values are taken from `NodeConfig`."""
 
 _METAVARS: Final[Mapping[str, str]] = {
-    **dict.fromkeys(("bind", "advertise", "api_bind"), "IP"),
+    "bind": "ADDRESS",
+    "certificate_renewal": "true|false",
+    **dict.fromkeys(("advertise", "api_bind"), "IP"),
     **dict.fromkeys(("api_rate_max", "expected_nodes", "activations_max"), "N"),
     "store": "URL",
     "store_pool": "NAME",

@@ -158,7 +158,11 @@ class GuardedServer:
                     raise
                 status = grpc.StatusCode.UNAUTHENTICATED
                 await abort(
-                    context, ErrorCode.FORBIDDEN, "the token is no longer valid", Outcome.UNKNOWN, status=status
+                    context,
+                    ErrorCode.FORBIDDEN,
+                    "the certificate or token is no longer valid",
+                    Outcome.UNKNOWN,
+                    status=status,
                 )
 
         return serve
@@ -177,6 +181,7 @@ class GuardedServer:
                 is_local=is_loopback or host.startswith("unix:"),
                 authorization=authorization,
                 uris=uris,
+                certificate=b"".join(security.get("x509_pem_cert", ())),
                 host=host,
                 foreign=foreign,
             )

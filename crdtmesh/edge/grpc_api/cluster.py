@@ -10,6 +10,7 @@ from crdtmesh.edge.grpc_api.context import Context, timeout_ms_of
 from crdtmesh.edge.grpc_api.entry_changes import ChangesView, changes_to_proto
 from crdtmesh.edge.grpc_api.failures import Failed, answering
 from crdtmesh.edge.private_entries import refuse_private
+from crdtmesh.identity.errors import IdentityError
 from crdtmesh.replication.outputs import EntryKey, Explanation, Intervals
 from crdtmesh.runtime.errors import ErrorCode, RuntimeRefusal
 from crdtmesh.wire import values
@@ -53,6 +54,13 @@ class ClusterView(Protocol):
         Raises:
             MemberAlive, MajorityMissing: the node is alive, or no majority is reachable. Never raised if forced.
             CommitLost: this node's disk failed.
+        """
+
+    async def revoke(self, request: cluster_pb2.RevokeRequest) -> cluster_pb2.RevokeResponse:
+        """Applies signed revocation records, sends them to all members, and reports which have not confirmed.
+
+        Raises:
+            IdentityError: the request is malformed, or the node has no certificate. Nothing was changed.
         """
 
     async def explain(self, key: EntryKey, peer: str) -> tuple[Explanation, Explanation | None]:
@@ -106,6 +114,15 @@ class ClusterServicer(cluster_pb2_grpc.ClusterServicer):
         """Removes a node that is gone from the voter lists."""
         node = await self._node(context)
         return cluster_pb2.RemoveMemberResponse(systems=await node.remove_member(request.name, is_forced=request.force))
+
+    async def Revoke(  # noqa: N802
+        self, request: cluster_pb2.RevokeRequest, context: Context
+    ) -> cluster_pb2.RevokeResponse:
+        """Applies and spreads signed revocation records."""
+        try:
+            return await (await self._node(context)).revoke(request)
+        except IdentityError as error:
+            raise Failed(ErrorCode.INVALID_REQUEST, str(error)) from None
 
     async def Explain(  # noqa: N802
         self, request: cluster_pb2.ExplainRequest, context: Context

@@ -115,12 +115,14 @@ def enter_as(access: Access, method: str, request: Request, *, foreign: str, sho
     transport = request.transport
     certificate = None if transport is None else transport.get_extra_info("peercert")
     name = name_in(certificate)
+    tls = None if transport is None or name is None else transport.get_extra_info("ssl_object")
     access.enter(
         method,
         is_local=_is_local(access, request),
         foreign=foreign,
         authorization=f"Bearer {shown}" if shown else request.headers.get("Authorization", ""),
         uris=() if name is None else (name.uri,),
+        certificate=b"" if tls is None else tls.getpeercert(binary_form=True),
         host=_peer(request) or "",
     )
 

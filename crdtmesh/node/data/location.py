@@ -33,6 +33,11 @@ _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 _ESCAPE: Final = re.compile(r"\\([0-7]{3})")
 
 
+def has_store(config: NodeConfig) -> bool:
+    """Returns whether the node may have run before, without opening its store."""
+    return config.database is not None or os.access(config.data_path / DATABASE_NAME, os.F_OK)
+
+
 def missed_data(config: NodeConfig, replica: Replica) -> str:
     """If the node has no state, returns a hint that names other data directories it may have been meant to use.
 

@@ -13,7 +13,7 @@ import ipaddress
 import logging
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from typing import Final
 
 import gossip
@@ -21,13 +21,15 @@ from crdtmesh.config.settings import NodeConfig, how_to_set, split_address
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.links import CloseReason, PeerAddress
 from crdtmesh.node.background import end_task, start_task
+from crdtmesh.node.members.gossip_port import GossipPort
 from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lags import QUERY, Lags
-from crdtmesh.node.members.own_address import addresses, guess_address, successor
+from crdtmesh.node.members.own_address import OwnAddress
 from crdtmesh.node.members.remembered_peers import RememberedPeers
 from crdtmesh.node.members.retrying_mdns import RetryingMdns
 from crdtmesh.node.mesh_tag import TAG, MeshTag, decode
 from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.node.security.trust import Trust
 from crdtmesh.node.warnings.member_warnings import MemberWarnings
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
@@ -38,8 +40,14 @@ from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import Member, PeerLag
 
 _LOG: Final = logging.getLogger(__name__)
 
-# Interval at which this node checks its own address. Peers need about as long to notice that an address is gone.
+# Interval at which this node checks its own address. It is short, because peers that learn an outdated address accept
+# the next one only after they have declared the node dead.
+ADDRESS_CHECK_S: Final = 1.0
+# Interval at which it checks whether it counts toward quorum, and retries mDNS.
 OWN_CHECK_S: Final = 5.0
+
+# Limit on the failed joins that wait for `take_failed_joins`. Discovery offers at most this many addresses.
+_FAILED_JOINS_MAX: Final = 256
 
 _MS_NS: Final = 1_000_000
 
@@ -53,9 +61,11 @@ class Membership:
         on_change: called after each change of the member table.
         replica: the node's replica, for lags and catch-up status.
         cuts: the injected partitions of a trial node.
+        address: chooses this node's address.
+        trust: responds to the trust exchanges that arrive at the gossip port.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - most are optional
         self,
         config: NodeConfig,
         tag: MeshTag,
@@ -65,7 +75,12 @@ class Membership:
         replica: Replica | None = None,
         cuts: InjectedPartitions | None = None,
         files: NodeFiles | None = None,
+        address: OwnAddress | None = None,
+        trust: Trust | None = None,
     ) -> None:
+        self._own = address or OwnAddress(config)
+        self._failed_joins: set[gossip.Endpoint] = set()
+        self._address_task: asyncio.Task[None] | None = None
         self._config = config
         self._security = security
         self._tag = tag
@@ -75,9 +90,12 @@ class Membership:
         self._remembered = None if config.discovery == "none" else RememberedPeers(files or NodeFiles(config.data_path))
         # A trial cluster uses the faster timing, because it runs on one machine and users wait for it to detect faults.
         timing = gossip.LAN if cuts is None else gossip.LOCAL
-        agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing)
+        agent_config = _agent_config(config, tag, security.keyring, self._remembered, timing=timing, own=self._own)
         self._discoveries = agent_config.discoveries
-        self._agent = gossip.Agent(agent_config, transport=None if cuts is None else cuts.transport(agent_config.bind))
+        sockets = gossip.SocketTransport if cuts is None else cuts.transport
+        self._port = GossipPort(agent_config.bind, sockets, None if security.links is None else trust)
+        self._port.is_silent = security.is_isolated
+        self._agent = gossip.Agent(agent_config, transport=self._port)
         self._replica = replica
         self._lags = Lags(dict if replica is None else replica.applied_by_run, self._ask)
         # Time of the last contact with each member, from probes and from links that have closed.
@@ -100,7 +118,17 @@ class Membership:
         except gossip.GossipError as error:
             raise StartError(str(error)) from None
         self._reader = start_task(self._read(events), name="membership")
-        self._monitor_task = start_task(self._monitor(), name="own address")
+        self._monitor_task = start_task(self._monitor(), name="own tag")
+        self._security.observers.append(self._credentials_changed)
+        self._credentials_changed()
+
+    def follow_address(self, rebind: Callable[[str], Awaitable[None]]) -> None:
+        """Starts to follow changes of the network. `rebind` moves the node's other ports to an address."""
+        self._address_task = start_task(self._follow_address(rebind), name="own address")
+
+    def _credentials_changed(self) -> None:
+        self._port.is_silent = self._security.is_isolated
+        self._agent.retry_joins()
         self._on_change()
 
     def went_read_only(self) -> None:
@@ -141,7 +169,8 @@ class Membership:
     async def aclose(self) -> None:
         """Leaves, and closes the sockets."""
         self._lags.close()
-        await end_task(self._monitor_task)  # first, because it may be about to restart discovery
+        for task in (self._address_task, self._monitor_task):  # first, because they may be about to restart discovery
+            await end_task(task)
         if self._reader is not None:
             await self._agent.leave()
         await self._agent.close()
@@ -160,12 +189,29 @@ class Membership:
             if member.name != self._config.name
         }
 
+    def trust_peers(self, *, includes_dead: bool = True) -> dict[str, gossip.Endpoint]:
+        """Returns the gossip addresses of the other nodes that support the trust exchange and have not left."""
+        return {
+            member.name: member.endpoint
+            for member, tag in (self._nodes() if includes_dead else self._present())
+            if member.name != self._config.name
+            and member.state is not gossip.MemberState.LEFT
+            and Ability.RELEASE_0_3 in tag.abilities
+        }
+
+    def take_failed_joins(self) -> set[gossip.Endpoint]:
+        """Returns and clears the addresses at which a join has failed."""
+        failed, self._failed_joins = self._failed_joins, set()
+        return failed
+
     def has(self, name: str) -> bool:
         """Whether a member of that name is in the table, in any state."""
         return any(member.name == name for member in self._agent.members())
 
     def is_present(self, name: str) -> bool:
-        """Returns whether a member is alive or only suspect. This node is always present."""
+        """Returns whether a member is alive or only suspect, and not revoked. This node is always present."""
+        if self._security.is_revoked(name):
+            return False
         member = self._agent.member(name)
         return name == self._config.name or (member is not None and member.is_present)
 
@@ -281,7 +327,7 @@ class Membership:
     def _nodes(self) -> Iterator[tuple[gossip.Member, MeshTag]]:
         for member in self._agent.members():
             tag = decode(member.tags.get(TAG, ""))
-            if tag is not None and tag.cluster == self._tag.cluster:
+            if tag is not None and tag.cluster == self._tag.cluster and not self._security.is_revoked(member.name):
                 yield member, tag
 
     async def _read(self, events: gossip.EventStream) -> None:
@@ -303,23 +349,15 @@ class Membership:
                     event.respond(self._lags.answer())
             elif isinstance(event, gossip.KeyringChanged):
                 self._security.keys_changed()
+            elif isinstance(event, gossip.JoinFinished) and event.error and len(self._failed_joins) < _FAILED_JOINS_MAX:
+                self._failed_joins.add(event.endpoint)
 
     def _heard(self, name: str, at_ns: int) -> None:
         self._heard_ns[name] = max(at_ns, self._heard_ns.get(name, 0))
 
     async def _monitor(self) -> None:
-        """Periodically announces changes of this node's address, and of whether it counts toward quorum.
-
-        It also retries a failed restart of mDNS.
-        """
-        interface: str | None = None
+        """Periodically announces whether this node counts toward quorum, and retries a failed restart of mDNS."""
         while True:
-            if self._config.advertise is None:
-                with contextlib.suppress(OSError):  # too many open files; the next check retries
-                    known = addresses()
-                    # Looked up each time, because an address moves to a bridge when its interface joins one.
-                    interface = known.get(self._agent.local.endpoint.host, interface)
-                    await self._update_address(successor(self._agent.local.endpoint.host, interface, known))
             await asyncio.sleep(OWN_CHECK_S)
             for discovery in self._discoveries:
                 if isinstance(discovery, RetryingMdns):
@@ -328,17 +366,37 @@ class Membership:
             if self._replica is not None:
                 self._publish_tag(dataclasses.replace(self._tag, is_uncounted=not self._replica.is_reconciled))
 
-    async def _update_address(self, now: str | None) -> None:
-        before = self._agent.local.endpoint.host
-        if before == now:
-            self._warnings.lost_address(None)
-        elif now is None or not ipaddress.ip_address(self._config.bind).is_unspecified:
-            self._warnings.lost_address(before)
-        else:
-            logs.event(_LOG, logging.WARNING, "address.changed", before=before, now=now)
-            # If discovery finds no network at the new address, the members are still notified of the move.
-            with contextlib.suppress(gossip.GossipError):
-                await self._agent.move(now)
+    async def _follow_address(self, rebind: Callable[[str], Awaitable[None]]) -> None:
+        refutations = 0
+        while True:
+            # A node whose address is unreachable still hears from its peers, but has to refute their suspicions.
+            is_reached = bool(self.peers()) and refutations == self._agent.counters.refutations
+            refutations = self._agent.counters.refutations
+            # If too many files are open or the address can't be bound yet, the next check retries.
+            with contextlib.suppress(OSError, gossip.GossipError):
+                await self._update_address(self._own.best(is_reached=is_reached), rebind)
+            await asyncio.sleep(ADDRESS_CHECK_S)
+
+    async def _update_address(self, host: str | None, rebind: Callable[[str], Awaitable[None]]) -> None:
+        own = self._own
+        if host is None:
+            if own.is_missing:
+                self._warnings.lacks_address(self._config.bind)
+            else:
+                self._warnings.lost_address(own.host)
+            return
+        if host != own.host:
+            if not own.is_wildcard:
+                await self._port.rebind(host)
+                await rebind(host)
+            logs.event(_LOG, logging.WARNING, "address.changed", before=own.host, now=host)
+            own.moved(host)
+            for discovery in self._discoveries:
+                if isinstance(discovery, RetryingMdns):
+                    discovery.use(_mdns_interfaces(own))
+            self._agent.retry_joins()
+            await self._agent.move(self._config.advertise or host)
+        self._warnings.lost_address(None)
 
     def _remember(self) -> None:
         if self._remembered is not None:
@@ -353,13 +411,13 @@ def _agent_config(
     remembered: RememberedPeers | None = None,
     *,
     timing: gossip.SwimConfig = gossip.LAN,
+    own: OwnAddress | None = None,
 ) -> gossip.AgentConfig:
-    bind = ipaddress.ip_address(config.bind)
-    advertise = config.advertise or (guess_address(bind.version) if bind.is_unspecified else None)
+    own = own or OwnAddress(config)
+    advertise = config.advertise or (own.host if own.is_wildcard else None)
     discoveries: tuple[gossip.Discovery, ...] = ()
     if config.discovery == "mdns":
-        interfaces = () if bind.is_unspecified else ("127.0.0.1",) if bind.is_loopback else (config.bind,)
-        discoveries = (RetryingMdns(interfaces),)
+        discoveries = (RetryingMdns(_mdns_interfaces(own)),)
     contacts = tuple(gossip.Endpoint(*split_address("join", address)) for address in config.join)
     if config.discovery == "dns":
         discoveries, contacts = (gossip.DnsDiscovery(contacts),), ()
@@ -368,7 +426,7 @@ def _agent_config(
     try:
         return gossip.AgentConfig(
             name=config.name,
-            bind=gossip.Endpoint(config.bind, config.gossip_port),
+            bind=gossip.Endpoint(own.listen_host, config.gossip_port),
             advertise=gossip.Endpoint(advertise, 0) if advertise is not None else None,
             cluster=config.cluster,
             tags={TAG: tag.encode()},
@@ -386,6 +444,12 @@ def _agent_config(
         )
     except gossip.ConfigError as error:
         raise ConfigError(str(error)) from None
+
+
+def _mdns_interfaces(own: OwnAddress) -> tuple[str, ...]:
+    if own.is_wildcard:
+        return ()
+    return ("127.0.0.1",) if ipaddress.ip_address(own.host).is_loopback else (own.host,)
 
 
 def _label(config: NodeConfig) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import ipaddress
 import socket
 from collections.abc import Mapping
@@ -12,10 +11,12 @@ from typing import Final
 
 import ifaddr
 
-from crdtmesh.common.networks import address_failure
+from crdtmesh.common.bind_targets import BindTarget
+from crdtmesh.common.networks import LOOPBACK, address_failure
 from crdtmesh.common.operating_system import loopback_remedy
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.errors import ConfigError, StartError
+from crdtmesh.node.warnings.member_warnings import is_here
 
 # Linux only.
 _INTERFACES: Final = Path("/sys/class/net")
@@ -23,6 +24,110 @@ _INTERFACES: Final = Path("/sys/class/net")
 # Multicast addresses of mDNS, used only for a route lookup, which sends nothing. The IPv6 address is site-local,
 # because a link-local address has no route unless an interface is given.
 _PROBE_ADDRESSES: Final = {4: ("224.0.0.251", 5353), 6: ("ff05::fb", 5353)}
+
+
+class OwnAddress:
+    """Chooses the address of a node, at its start and whenever the network changes.
+
+    Args:
+        has_data: whether the node has run before. It then starts on loopback if there is no address. A new node is
+            refused instead, because its settings are probably wrong, and it would bootstrap a mesh of its own.
+
+    Attributes:
+        host: the address in use.
+        is_missing: whether `host` is only the loopback address that stands in for a real one.
+
+    Raises:
+        ConfigError: there is no address, and the node can't start without one.
+    """
+
+    def __init__(self, config: NodeConfig, *, has_data: bool = False) -> None:
+        self._config = config
+        self._target = BindTarget.parse(config.bind)
+        self._interface: str | None = None
+        self.is_missing = False
+        try:
+            self.host = self._first()
+        except ConfigError:
+            if not has_data or self._target.is_loopback:
+                raise
+            self.host = LOOPBACK if self._target.version == 4 else "::1"
+            self.is_missing = True
+        _require_own("api_bind", config.api_address)
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether the node listens on all addresses, so that its sockets never have to move."""
+        return self._target.is_wildcard
+
+    @property
+    def listen_host(self) -> str:
+        """The address to bind the ports to."""
+        return self._config.bind if self.is_wildcard else self.host
+
+    def best(self, *, is_reached: bool) -> str | None:
+        """Returns the address to use now, or None if there is none.
+
+        Args:
+            is_reached: whether peers reach the node at `host`. It then stays there, even if a VPN takes over the route.
+
+        Raises:
+            OSError: the interfaces can't be listed.
+        """
+        if self.is_wildcard and not (self.is_missing or self._config.advertise):
+            return self._follow(is_reached=is_reached)
+        if not self.is_missing and not _is_link_local(self.host) and is_here(self.host):
+            return self.host
+        try:
+            return self._first()
+        except ConfigError:
+            return None
+
+    def moved(self, host: str) -> None:
+        """Records that the node uses the address that `best` has returned."""
+        self.host = host
+        self.is_missing = False
+
+    def _first(self) -> str:
+        config, target = self._config, self._target
+        if target.is_wildcard:
+            return config.advertise or guess_address(target.version)
+        if target.address is not None:
+            _require_own("bind", config.bind)
+            return config.bind
+        known = addresses()
+        matching = [host for host, interface in known.items() if target.matches(host, interface) and is_here(host)]
+        if not matching:
+            own = ", ".join(f"{host} on {interface}" for host, interface in known.items())
+            raise ConfigError(
+                f"bind: no IPv{target.version} address of this machine matches the interface or subnet {config.bind}; "
+                f"it has {own}; set it by {how_to_set('bind')}"
+            )
+        return min(matching, key=_is_link_local)
+
+    def _follow(self, *, is_reached: bool) -> str | None:
+        known, version = addresses(), self._target.version
+        # Looked up each time, because an address moves to a bridge when its interface joins one.
+        self._interface = known.get(self.host, self._interface)
+        kept = successor(self.host, self._interface, known)
+        is_makeshift = _is_makeshift(kept or self.host, self._interface or "")
+        if kept is not None and is_reached and not is_makeshift:
+            return kept
+        if routed := _from_route(version):
+            return routed
+        if is_makeshift:  # the network may have no gateway
+            better = {host: interface for host, interface in known.items() if not _is_makeshift(host, interface)}
+            return _on_an_interface(version, better) or kept
+        return kept
+
+
+def _is_link_local(host: str) -> bool:
+    return ipaddress.ip_address(host).is_link_local
+
+
+def _is_makeshift(host: str, interface: str) -> bool:
+    """Returns whether an address is of the kind that a machine has before DHCP responds."""
+    return _is_link_local(host) or _is_bridge(interface)
 
 
 def guess_address(version: int) -> str:
@@ -85,8 +190,9 @@ def _is_up(interface: str) -> bool:
 
 
 def _is_bridge(interface: str) -> bool:
-    """Returns whether an interface is a bridge, such as those that container runtimes create."""
-    return (_INTERFACES / interface / "bridge").exists()
+    """Returns whether an interface is a bridge without a network card, such as container runtimes create."""
+    folder = _INTERFACES / interface
+    return (folder / "bridge").exists() and not any(folder.glob("lower_*/device"))
 
 
 def addresses() -> dict[str, str]:
@@ -118,22 +224,16 @@ def successor(host: str, interface: str | None, known: Mapping[str, str]) -> str
     return None
 
 
-def require_own(config: NodeConfig) -> None:
+def _require_own(setting: str, host: str) -> None:
     """Rejects a bind address that this machine doesn't have, such as one copied from an example.
 
     Raises:
         ConfigError: names the setting, and the addresses that there are.
     """
-    for setting, host in (("bind", config.bind), ("api_bind", config.api_address)):
-        try:
-            with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
-                probe.bind((host, 0))
-        except OSError as error:
-            if error.errno != errno.EADDRNOTAVAIL:
-                continue  # the server that binds this address reports the error
-            own = ", ".join(filter(_is_externally_usable, addresses())) or "none beyond loopback"
-            remedy = loopback_remedy(host) or f"set it by {how_to_set(setting)}"
-            raise ConfigError(f"{setting}: {host} is no address of this machine, which has {own}; {remedy}") from None
+    if not is_here(host):
+        own = ", ".join(filter(_is_externally_usable, addresses())) or "none beyond loopback"
+        remedy = loopback_remedy(host) or f"set it by {how_to_set(setting)}"
+        raise ConfigError(f"{setting}: {host} is no address of this machine, which has {own}; {remedy}")
 
 
 def link_port_taken(config: NodeConfig, error: OSError) -> StartError:

@@ -44,6 +44,10 @@ class RetryingMdns(gossip.MdnsDiscovery):
             self._has_started = True
             self._failed_restart = self.trouble = None
 
+    def use(self, interfaces: Sequence[str]) -> None:
+        """Sets the addresses whose interfaces the next start uses."""
+        self._interfaces = tuple(interfaces)
+
     async def retry(self) -> None:
         """Repeats the last restart if it failed."""
         if self._failed_restart is not None:

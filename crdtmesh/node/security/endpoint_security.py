@@ -18,6 +18,7 @@ from crdtmesh.edge.access import Access
 from crdtmesh.edge.policies import Policies
 from crdtmesh.errors import ConfigError
 from crdtmesh.identity.errors import IdentityError
+from crdtmesh.identity.revocations import RevocationList
 from crdtmesh.identity.tokens import TokenEntry, read_tokens
 from crdtmesh.links.security import is_loopback
 from crdtmesh.node.warnings.table import Condition
@@ -43,7 +44,14 @@ class EndpointSecurity:
         IdentityError: a file can't be used.
     """
 
-    def __init__(self, config: NodeConfig, *, authority: Path | None, certificate: Path | None) -> None:
+    def __init__(
+        self,
+        config: NodeConfig,
+        *,
+        authority: Path | None,
+        certificate: Path | None,
+        revocations: RevocationList | None = None,
+    ) -> None:
         self._config = config
         self._authority = authority
         self._certificate = certificate
@@ -69,6 +77,7 @@ class EndpointSecurity:
             config.cluster,
             tokens=lambda: self._tokens,
             policies=Policies.load(config.identity.policies),
+            revocations=revocations,
             is_open=not self._is_guarded,
             is_public=is_exposed and config.insecure,
             rate_max=config.api_rate_max,
@@ -108,6 +117,10 @@ class EndpointSecurity:
 
         first = _grpc_configuration(*seen, asks=self._asks_for_certificates)
         return grpc.dynamic_ssl_server_credentials(first, renewed, self._asks_for_certificates)
+
+    def tokens(self) -> list[TokenEntry]:
+        """Returns the entries of the token file."""
+        return list(self._tokens.values())
 
     def paths(self) -> list[Path]:
         """The files that are watched for changes."""

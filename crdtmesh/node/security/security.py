@@ -1,17 +1,18 @@
 """Credentials of a running node: its certificate, the gossip keys and the cluster secret.
 
-This module selects the files, refuses to start on a non-loopback address without a certificate and keys, and warns a
-month before a certificate expires. It reloads changed files, except for the cluster secret. `links.tls` and the gossip
-layer apply the credentials on the wire.
+This module selects the files, refuses to start on a non-loopback address without a certificate and keys, and warns
+before a certificate expires. It reloads changed files, except for the cluster secret, and writes the certificates, keys
+and revocations that `trust` receives. `links.tls` and the gossip layer apply the credentials on the wire.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime as dt
 import hashlib
 import logging
+import os
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,33 +25,34 @@ from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.edge.access import Access
 from crdtmesh.errors import ConfigError, MeshError, StartError
 from crdtmesh.identity.errors import IdentityError
-from crdtmesh.identity.files import read_secret, write_secret
-from crdtmesh.identity.keys import encode_keys, read_keys
+from crdtmesh.identity.files import locked, read_secret, write_secret
+from crdtmesh.identity.keys import encode_keys, read_keys, read_rotation
 from crdtmesh.identity.names import Name
+from crdtmesh.identity.revocations import RevocationList, gossip_key_hash
 from crdtmesh.links.security import is_loopback
 from crdtmesh.links.tls import TlsLinks
 from crdtmesh.node.background import start_task
 from crdtmesh.node.data.location import data_elsewhere
 from crdtmesh.node.mesh_tag import cluster_hash
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
+from crdtmesh.node.security.expiry import certificate_warnings, date_text, token_warnings
 from crdtmesh.node.security.ticket_keys import TicketKeys
 from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import SecurityStatus
 
 if TYPE_CHECKING:
+    from crdtmesh.identity.certificates import Validity
     from crdtmesh.identity.joining import JoinServer
 
 _LOG: Final = logging.getLogger(__name__)
-
-# How long before a certificate expires the node warns. A month outlasts a holiday, and is a twelfth of the default
-# validity of a certificate.
-EXPIRY_WARNING_DAYS: Final = 30
 
 # How often the credential files are checked for changes. Checking four files takes about 20 us.
 WATCH_INTERVAL_S: Final = 2.0
 
 SECRET_SIZE_BYTES_MIN: Final = 16
+
+_WARNING_INTERVAL_S: Final = 86_400
 
 # A file's modification time, size and inode; None if the file is missing.
 _FileState = tuple[int, int, int] | None
@@ -89,6 +91,10 @@ class NodeSecurity:
         links: TLS settings of the peer links; None for plain TCP.
         keyring: the gossip keys; None for unencrypted gossip.
         secret: the cluster secret, or empty. It keys the hashes that outsiders must not be able to compute.
+        certificate, validity: this node's certificate file and its dates; set only if there are TLS links.
+        rotation: the key hash of the last rotation order that was carried out, or empty.
+        renewal_obstacle: why automatic renewal fails. Empty before the first attempt, and None after a success.
+        observers: called when the revocation list, `rotation` or `is_isolated` has changed.
 
     Raises:
         ConfigError: the node would be exposed without certificate and keys.
@@ -101,8 +107,15 @@ class NodeSecurity:
         self.links: TlsLinks | None = None
         self.keyring: gossip.Keyring | None = None
         self.secret = b""
-        self._ends: dt.datetime | None = None
-        self._authority_ends: dt.datetime | None = None
+        self.certificate = b""
+        self.validity: Validity
+        self.rotation = ""
+        self.renewal_obstacle: str | None = "" if config.certificate_renewal else "certificate_renewal is false"
+        self.revocations = RevocationList(config.identity.revocations, config.cluster)
+        self.observers: list[Callable[[], None]] = []
+        self._authorities: list[Validity] = []
+        self._enforced: object = None
+        self._warned: object = None
         self._files = _Files(None, None, None, None, None)
         self._seen: dict[Path, _FileState] = {}
         # Pending reloads. A file that can't be read stays here and is retried at the next check.
@@ -117,7 +130,9 @@ class NodeSecurity:
             self._files = _Files.of(config)
             _require_files(config, self._files)
         files = self._files
-        self.endpoints = EndpointSecurity(config, authority=files.authority, certificate=files.certificate)
+        self.endpoints = EndpointSecurity(
+            config, authority=files.authority, certificate=files.certificate, revocations=self.revocations
+        )
         self._warnings += self.endpoints.warnings
         self.access.ticket_keys = TicketKeys(config.identity.ticket_key, lambda: self.keyring)
         if config.insecure:
@@ -132,13 +147,17 @@ class NodeSecurity:
                 certificate=files.certificate,
                 key=files.certificate_key,
                 renewal=config.identity.renewal(config.name),
+                bans=self.revocations.bans,
+                may_be_outdated=True,
             )
-            self._read_expiry()
+            self._read_certificates()
+            self.revocations.load()
         elif files.authority is not None:
             self._warnings.append(meaning := Condition.PLAIN_LINKS.says(name=config.name))
             logs.event(_LOG, logging.WARNING, "node.plain_links", meaning=meaning)
         if files.gossip_keys is not None:
             self.keyring = gossip.Keyring(read_keys(files.gossip_keys))
+            self.rotation = read_rotation(files.gossip_keys)
         if files.cluster_secret is not None:
             self.secret = _read_cluster_secret(files.cluster_secret)
         self._seen = self._state()
@@ -151,7 +170,21 @@ class NodeSecurity:
     @property
     def expires_s(self) -> float | None:
         """When this node's certificate expires, in seconds since 1970; None without a certificate."""
-        return None if self._ends is None else self._ends.timestamp()
+        return None if self.links is None else self.validity.end_s
+
+    @property
+    def is_isolated(self) -> bool:
+        """Whether peers would refuse this node, because its certificate is revoked or out of date."""
+        return self.links is not None and (self._is_banned() or self._is_outdated(time.time()))
+
+    @property
+    def is_issuer(self) -> bool:
+        """Whether this node renews certificates, which needs the CA's key."""
+        return self._config.certificate_renewal and self._config.identity.authority_key.exists()
+
+    def is_revoked(self, node: str) -> bool:
+        """Returns whether the name of another node is revoked."""
+        return node != self._config.name and self.revocations.is_revoked(Name(self._config.cluster, "node", node))
 
     @property
     def placement_key(self) -> bytes:
@@ -170,11 +203,15 @@ class NodeSecurity:
 
     def warnings(self) -> list[str]:
         """Warnings for an operator."""
-        now = dt.datetime.now(dt.UTC)
-        return [*self._warnings, *self._expiry_warnings(now)]
+        return [*self._warnings, *self._credential_warnings(time.time())]
 
     async def start(
-        self, gossip_address: Callable[[], str], is_member: Callable[[str], bool], *, trust_changed: Callable[[], None]
+        self,
+        gossip_address: Callable[[], str],
+        is_member: Callable[[str], bool],
+        *,
+        trust_changed: Callable[[], None],
+        host: str | None = None,
     ) -> None:
         """Starts watching the files, and opens the invitation port if the node has TLS links and the CA's key.
 
@@ -182,6 +219,7 @@ class NodeSecurity:
             gossip_address: returns the current HOST:PORT that new nodes should contact.
             is_member: returns whether a name is in the membership table.
             trust_changed: called when the trusted CAs change, because open links were verified against the old CAs.
+            host: the address to listen on, if it is not the setting `bind`.
 
         Raises:
             StartError: the port can't be bound.
@@ -205,13 +243,23 @@ class NodeSecurity:
             gossip_keys=self._files.gossip_keys,
         )
         try:
-            self._join_port = await self._joining.start(config.bind, config.join_port)
+            self._join_port = await self._joining.start(host or config.bind, config.join_port)
         except OSError as error:
             raise StartError(
                 f"join port {config.join_port} on {config.bind} is not available: {address_failure(error)}; "
                 f"set another by {how_to_set('join_port')}"
             ) from None
         self._gossip_address = gossip_address
+
+    async def rebind(self, host: str) -> None:
+        """Moves the invitation port, if it is open, to another address.
+
+        Raises:
+            OSError: the address can't be bound.
+        """
+        if self._joining is not None:
+            await self._joining.aclose()
+            await self._joining.start(host, self._join_port)
 
     async def aclose(self) -> None:
         """Stops watching the files, and closes the invitation port."""
@@ -237,18 +285,92 @@ class NodeSecurity:
     async def watch(self) -> None:
         """Reloads changed files and rechecks the access of open streams, until it is cancelled."""
         while True:
+            self._log_warnings()
             await asyncio.sleep(WATCH_INTERVAL_S)
-            with contextlib.suppress(OSError):  # too many open files; the next check retries
-                if self._state() != self._seen:
-                    self.reload()
+            self.refresh()
             self._read(logs_errors=False)
+            self.enforce_revocations()
             self.access.recheck()
+
+    def refresh(self) -> None:
+        """Reloads the files if one of them has changed."""
+        with contextlib.suppress(OSError):  # too many open files; the next check retries
+            if self._state() != self._seen:
+                self.reload()
+
+    def enforce_revocations(self) -> None:
+        """Closes the connections that the list bans, and stores the list. A failed write shows as a warning."""
+        current = self.revocations.records, self.rotation, self.is_isolated
+        if current != self._enforced:
+            self._enforced = current
+            self.access.recheck()
+            for observer in self.observers:
+                observer()
+        with contextlib.suppress(IdentityError):
+            self.revocations.store()
+
+    def can_save_keys(self) -> bool:
+        """Returns whether the file of gossip keys can be replaced."""
+        return self._files.gossip_keys is not None and _is_replaceable(self._files.gossip_keys)
+
+    def rotate_to(self, key: bytes) -> None:
+        """Replaces all gossip keys with the key of a rotation order.
+
+        The old keys get no grace period, because whoever has one can read and change the keyring by Serf's queries.
+        Nodes switch within a few round trips of each other, which failure detection tolerates as packet loss.
+        """
+        if self._files.gossip_keys is None:
+            return
+        try:
+            with locked(self._files.gossip_keys):
+                write_secret(self._files.gossip_keys, encode_keys([key], gossip_key_hash(key)), replaces=True)
+        except IdentityError as error:
+            logs.event(_LOG, logging.ERROR, "identity.keys_not_kept", reason=str(error))
+        self.refresh()
+        self.enforce_revocations()
+
+    def signing_request(self) -> bytes:
+        """Returns the request to renew this node's certificate.
+
+        Raises:
+            IdentityError, OSError: the key can't be used, or a new certificate could not be saved.
+        """
+        from crdtmesh.identity.renewal import signing_request
+
+        path = self._files.certificate
+        assert path is not None
+        if not _is_replaceable(path):
+            raise IdentityError(f"the node can't write to {path.parent}")
+        return signing_request((self._files.certificate_key or path).read_bytes(), self.name)
+
+    def issue(self, request: bytes, holder: Name, presented: bytes, *, witness_s: float) -> bytes:
+        """Renews a node's certificate with the CA's key; see `identity.renewal.grant`."""
+        from crdtmesh.identity.authority import Authority
+        from crdtmesh.identity.joining import note_issued
+        from crdtmesh.identity.renewal import grant
+
+        authority = Authority.load(self._trusted, read_secret(self._config.identity.authority_key))
+        certificate = grant(authority, request, holder, presented, now_s=time.time(), witness_s=witness_s)
+        with contextlib.suppress(IdentityError):  # a full disk here must not let other nodes' certificates expire
+            note_issued(self._config.identity, holder, certificate)
+        return certificate
+
+    def install(self, certificate: bytes) -> None:
+        """Atomically replaces this node's certificate with a renewed one; see `identity.renewal.accept`."""
+        from crdtmesh.identity.renewal import accept
+
+        path = self._files.certificate
+        assert path is not None
+        write_secret(path, accept(path.read_bytes(), certificate, self._trusted, now_s=time.time()), replaces=True)
+        self.refresh()
+        logs.event(_LOG, logging.INFO, "identity.renewed", until=date_text(self.validity.end_s))
 
     def reload(self) -> None:
         """Reloads the files. An invalid file is logged and retried, and its old content stays in force until then."""
         self._seen = self._state()
         self._unread = {
             "certificates": self._reload_certificates,
+            "revocations": self._reload_revocations,
             "gossip_keys": self._reload_keys,
             "tokens": self.endpoints.reload_tokens,
             "policies": self.endpoints.reload_policies,
@@ -272,7 +394,7 @@ class NodeSecurity:
         if self.keyring is None or self._files.gossip_keys is None:
             return
         try:
-            write_secret(self._files.gossip_keys, encode_keys(self.keyring.keys), replaces=True)
+            write_secret(self._files.gossip_keys, encode_keys(self.keyring.keys, self.rotation), replaces=True)
         except IdentityError as error:
             logs.event(_LOG, logging.ERROR, "identity.keys_not_kept", reason=str(error))
         else:
@@ -281,14 +403,20 @@ class NodeSecurity:
 
     def _state(self) -> dict[Path, _FileState]:
         """Returns a value that changes whenever one of the watched files changes."""
-        return {path: _state(path) for path in (*self._files.watched(), *self.endpoints.paths())}
+        paths = *self._files.watched(), self._config.identity.revocations, *self.endpoints.paths()
+        return {path: _state(path) for path in paths}
+
+    def _reload_revocations(self) -> None:
+        if self.links is not None:
+            self.revocations.load()
+            self.enforce_revocations()
 
     def _reload_certificates(self) -> None:
         if self.links is None:
             return
         before = self._trusted
         self.links.reload()
-        self._read_expiry()
+        self._read_certificates()
         if before != self._trusted:
             self._trust_changed()
 
@@ -303,6 +431,7 @@ class NodeSecurity:
         if keyring is None or path is None:
             return
         keys = read_keys(path)
+        self.rotation = read_rotation(path)
         # Remove old keys first, because the keyring holds only sixteen. The primary key stays until it is replaced.
         for key in keyring.keys[1:]:
             if key not in keys:
@@ -314,24 +443,57 @@ class NodeSecurity:
             if key not in keys:
                 keyring.remove(key)
 
-    def _read_expiry(self) -> None:
-        from crdtmesh.identity.authority import expiry
+    def _read_certificates(self) -> None:
+        from crdtmesh.identity.certificates import load_all, validity
 
         assert self._files.certificate is not None
         assert self._files.authority is not None
-        self._ends = expiry(self._files.certificate.read_bytes())
+        self.certificate = self._files.certificate.read_bytes()
+        self.validity = min(map(validity, load_all(self.certificate)), key=lambda each: each.end_s)
         self._trusted = self._files.authority.read_bytes()
-        self._authority_ends = expiry(self._trusted)
+        self._authorities = [validity(each) for each in load_all(self._trusted)]
+        self.revocations.trust(self._trusted)
 
-    def _expiry_warnings(self, now: dt.datetime) -> Iterator[str]:
-        for ends, owner, remedy in (
-            (self._ends, "this node's", self._config.identity.renewal(self._config.name)),
-            (self._authority_ends, "the authority's", "see docs/operations/security.md"),
-        ):
-            if ends is None or ends - now >= dt.timedelta(days=EXPIRY_WARNING_DAYS):
-                continue
-            condition = Condition.CERTIFICATE_ENDS if ends > now else Condition.CERTIFICATE_ENDED
-            yield condition.says(owner=owner, at=f"{ends:%Y-%m-%d %H:%M} UTC", days=(ends - now).days, remedy=remedy)
+    def _is_banned(self) -> bool:
+        return self.revocations.bans(self.name, self.certificate)
+
+    def _is_outdated(self, now_s: float) -> bool:
+        return not self.validity.covers(now_s) or not any(each.covers(now_s) for each in self._authorities)
+
+    def _credential_warnings(self, now_s: float) -> Iterator[str]:
+        yield from token_warnings(self.endpoints.tokens(), now_s=now_s)
+        if self.links is None:
+            return
+        remedy = self._config.identity.renewal(self._config.name)
+        if self._is_banned():
+            yield Condition.REVOKED.says(remedy=remedy)
+        if not self.revocations.is_stored:
+            yield Condition.REVOCATIONS_NOT_STORED.says(path=self._config.identity.revocations)
+        start_s = max(self.validity.start_s, min(each.start_s for each in self._authorities))
+        if now_s < start_s:
+            yield Condition.CERTIFICATE_NOT_BEGUN.says(at=date_text(start_s), now=date_text(now_s), remedy=remedy)
+        if now_s >= self.validity.end_s:
+            yield Condition.ISOLATED.says(at=date_text(self.validity.end_s), now=date_text(now_s), remedy=remedy)
+        elif self.renewal_obstacle is not None:
+            if self.renewal_obstacle:
+                remedy = f"it can't be renewed automatically ({self.renewal_obstacle}); fix that, or run {remedy}"
+            yield from certificate_warnings("this node's", self.validity.end_s, remedy, now_s=now_s)
+        end_s = min(each.end_s for each in self._authorities)
+        yield from certificate_warnings("the authority's", end_s, "see docs/operations/security.md", now_s=now_s)
+
+    def _log_warnings(self) -> None:
+        """Logs the warnings about credentials when they or their cause appear, and then once a day."""
+        now_s = time.time()
+        warnings = list(self._credential_warnings(now_s))
+        current = now_s // _WARNING_INTERVAL_S, len(warnings), self.is_isolated, self.renewal_obstacle
+        if current != self._warned:
+            self._warned = current
+            for meaning in warnings:
+                logs.event(_LOG, logging.WARNING, "identity.needs_attention", meaning=meaning)
+
+
+def _is_replaceable(path: Path) -> bool:
+    return os.access(path.parent, os.W_OK)
 
 
 def _require_files(config: NodeConfig, files: _Files) -> None:

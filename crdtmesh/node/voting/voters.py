@@ -24,6 +24,7 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.levels import MESH_SYSTEM, NON_VOTERS_KEY, VOTERS_PREFIX, voters_key
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.replica import Replica
+from crdtmesh.runtime.announcements import entry_key
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -69,6 +70,12 @@ class Voters:
     def undeclared(self, peers: Iterable[str]) -> set[str]:
         """Returns the peers that are on neither the mesh's voter list nor the non-voter list yet."""
         return {*peers} - {*self.of(MESH_SYSTEM)} - self._non_voters()
+
+    def enrolled(self) -> set[str]:
+        """Returns the voters and non-voters that have not been removed, whether or not they are present."""
+        # A removed non-voter stays on its list, but its announcement is cleared.
+        announcements = {name: self._replica.read(entry_key(name)) for name in self._non_voters()}
+        return self.everyone() | {name for name, view in announcements.items() if view is not None and view.value()}
 
     def _non_voters(self) -> set[str]:
         view = self._replica.read(NON_VOTERS_KEY)

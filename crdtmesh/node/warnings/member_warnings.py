@@ -69,8 +69,14 @@ class MemberWarnings:
         """Records that this machine has lost the announced address. None means that the address is valid."""
         if address is None:
             self._noted.end(Condition.ADDRESS_LOST)
+            self._noted.end(Condition.NO_ADDRESS)
         elif not self._noted.shown(Condition.ADDRESS_LOST):
             self._noted.note(Condition.ADDRESS_LOST, address=address)
+
+    def lacks_address(self, bind: str) -> None:
+        """Records that the node has had no address since its start."""
+        if not self._noted.shown(Condition.NO_ADDRESS):
+            self._noted.note(Condition.NO_ADDRESS, bind=bind)
 
     def shown(
         self, present: Collection[gossip.Member], voters: Collection[str], unlinked: Collection[str] = ()

@@ -143,11 +143,34 @@ class Condition(Enum):
     )
     CERTIFICATE_ENDS = _Row("{owner} certificate ends on {at}, in {days} days: {remedy}")
     CERTIFICATE_ENDED = _Row("{owner} certificate ended on {at}, so broken links can't reconnect: {remedy}")
+    ISOLATED = _Row(
+        "this node is isolated, and serves only local clients, because its certificate has expired: it ended on {at}, "
+        "and the clock says {now}. If the clock is right, run {remedy}",
+    )
+    CERTIFICATE_NOT_BEGUN = _Row(
+        "this node is isolated, and serves only local clients, because its certificate is not valid yet: it begins on "
+        "{at}, and the clock says {now}. Set the clock, or if it is right, run {remedy}",
+    )
+    REVOKED = _Row("this node is isolated, because its certificate is revoked; to readmit it, run {remedy}")
+    REVOCATIONS_NOT_STORED = _Row(
+        "{path} can't be updated, so this node forgets revocations when it restarts, and gets no new gossip key: check "
+        "the file, the permissions of its folder and the free space",
+    )
+    TOKENS_END = _Row(
+        "client tokens expire: {tokens}; replace them with crdtmesh tokens issue, or remove them with crdtmesh tokens "
+        "revoke",
+    )
 
     # --- its address, and discovery
 
     ADDRESS_LOST = _Row(
         "the address {address} is gone from this machine: other nodes can't reach this node there",
+        THIS_RUN,
+        "address.lost",
+    )
+    NO_ADDRESS = _Row(
+        "this node is isolated, and serves only local clients, because the machine has no address for bind = {bind}. "
+        "It rejoins when there is one: check the network, and use bind = 0.0.0.0 if DHCP assigns the addresses",
         THIS_RUN,
         "address.lost",
     )
@@ -215,6 +238,10 @@ class Condition(Enum):
         "{name!r} started without its data, as did more than half of the voters. What they had acknowledged may be "
         "nowhere else, so majorities wait: start it on its directory if that can be found, or go on without by "
         "crdtmesh members remove {name:.64} --force",
+    )
+    TOO_FEW_FOR_EXPECTED = _Row(
+        "expected_nodes = {expected} requires {needed} voters for a majority, and this node reaches {reached}: start "
+        "more nodes, or if the cluster has shrunk permanently, restart each node with a lower expected_nodes",
     )
     PEER_AWAITED = _Row(
         "this node is new, and requests that need a majority wait for a link to {name!r:.64}: start that node, "

@@ -212,6 +212,28 @@ class RemoveMemberResponse(_message.Message):
     systems: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, systems: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class RevokeRequest(_message.Message):
+    __slots__ = ("records", "gossip_key")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    GOSSIP_KEY_FIELD_NUMBER: _ClassVar[int]
+    records: str
+    gossip_key: bytes
+    def __init__(self, records: _Optional[str] = ..., gossip_key: _Optional[bytes] = ...) -> None: ...
+
+class RevokeResponse(_message.Message):
+    __slots__ = ("records", "lacks_key", "unconfirmed", "unable", "older")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_KEY_FIELD_NUMBER: _ClassVar[int]
+    UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    UNABLE_FIELD_NUMBER: _ClassVar[int]
+    OLDER_FIELD_NUMBER: _ClassVar[int]
+    records: str
+    lacks_key: bool
+    unconfirmed: _containers.RepeatedScalarFieldContainer[str]
+    unable: _containers.RepeatedScalarFieldContainer[str]
+    older: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, records: _Optional[str] = ..., lacks_key: _Optional[bool] = ..., unconfirmed: _Optional[_Iterable[str]] = ..., unable: _Optional[_Iterable[str]] = ..., older: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class LeaveRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

@@ -49,6 +49,11 @@ class ClusterStub:
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberRequest.SerializeToString,
                 response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberResponse.FromString,
                 _registered_method=True)
+        self.Revoke = channel.unary_unary(
+                '/crdtmesh.v1.Cluster/Revoke',
+                request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
+                response_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
+                _registered_method=True)
         self.Explain = channel.unary_unary(
                 '/crdtmesh.v1.Cluster/Explain',
                 request_serializer=crdtmesh_dot_v1_dot_cluster__pb2.ExplainRequest.SerializeToString,
@@ -87,6 +92,14 @@ class ClusterServicer:
         """Removes a node that will not return from the voter lists, so that majorities no longer count it. Rejected if the
         node is alive (it should leave by itself), or if no majority of the voters responds. The data that it wrote
         remains.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Revoke(self, request, context):
+        """Applies revocation records that `crdtmesh members revoke` has signed with the CA's key, and sends them to all
+        members. An empty request only reads the list.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -132,6 +145,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.RemoveMember,
                     request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberRequest.FromString,
                     response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberResponse.SerializeToString,
+            ),
+            'Revoke': grpc.unary_unary_rpc_method_handler(
+                    servicer.Revoke,
+                    request_deserializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.FromString,
+                    response_serializer=crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.SerializeToString,
             ),
             'Explain': grpc.unary_unary_rpc_method_handler(
                     servicer.Explain,
@@ -230,6 +248,33 @@ class Cluster:
             '/crdtmesh.v1.Cluster/RemoveMember',
             crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberRequest.SerializeToString,
             crdtmesh_dot_v1_dot_cluster__pb2.RemoveMemberResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Revoke(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/crdtmesh.v1.Cluster/Revoke',
+            crdtmesh_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
+            crdtmesh_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
             options,
             channel_credentials,
             insecure,

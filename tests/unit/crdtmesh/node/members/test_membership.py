@@ -6,6 +6,7 @@ import resource
 import time
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,7 +14,7 @@ import gossip
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.links import CloseReason
-from crdtmesh.node.members import membership
+from crdtmesh.node.members import membership, own_address
 from crdtmesh.node.members.membership import Membership, _agent_config
 from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.security.security import NodeSecurity
@@ -105,10 +106,11 @@ async def test_members_say_when_they_were_last_heard(tmp_path: Path) -> None:
 
 
 async def test_own_address_check_survives_too_many_open_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership, "OWN_CHECK_S", 0)
+    monkeypatch.setattr(membership, "ADDRESS_CHECK_S", 0)
     config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
     await node.start()
+    node.follow_address(AsyncMock())
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (3, before[1]))
     try:
@@ -124,10 +126,11 @@ async def test_own_address_check_survives_too_many_open_files(tmp_path: Path, mo
 async def test_failed_background_task_is_logged_at_once_and_does_not_prevent_the_leave(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(membership, "addresses", lambda: 1 / 0)
+    monkeypatch.setattr(own_address.OwnAddress, "best", lambda *_, **__: 1 / 0)
     config = NodeConfig(name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, discovery="none")
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
     await node.start()
+    node.follow_address(AsyncMock())
     await asyncio.sleep(0.01)
     logged = caplog.text
     await node.aclose()
@@ -154,13 +157,14 @@ async def test_mdns_is_retried_if_its_restart_at_a_new_address_failed(
 
     monkeypatch.setattr(gossip.MdnsDiscovery, "start", start)
     monkeypatch.setattr(membership, "OWN_CHECK_S", 0)
-    monkeypatch.setattr(membership, "guess_address", lambda version: "127.0.0.1")
-    monkeypatch.setattr(membership, "successor", lambda *_: "127.0.0.2")
+    monkeypatch.setattr(own_address, "guess_address", lambda version: "127.0.0.1")
+    monkeypatch.setattr(own_address.OwnAddress, "best", lambda *_, **__: "127.0.0.2")
     config = NodeConfig(
         name="a", identity_dir=tmp_path, data_dir=tmp_path, gossip_port=0, bind="0.0.0.0", insecure=True
     )
     node = Membership(config, TAG, NodeSecurity(config), on_change=lambda: None)
     await node.start()
+    node.follow_address(AsyncMock())
     try:
         await asyncio.wait_for(restarted.wait(), 5)
         for _ in range(10):

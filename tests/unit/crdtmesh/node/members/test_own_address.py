@@ -8,7 +8,7 @@ import pytest
 from crdtmesh.config.settings import NodeConfig
 from crdtmesh.errors import ConfigError
 from crdtmesh.node.members import own_address
-from crdtmesh.node.members.own_address import addresses, guess_address, require_own, successor
+from crdtmesh.node.members.own_address import OwnAddress, addresses, guess_address, successor
 
 BEFORE = {"127.0.0.1": "lo", "192.168.1.10": "eth0", "172.17.0.1": "docker0", "fe80::1": "eth0"}
 
@@ -33,11 +33,11 @@ def test_the_addresses_of_this_machine_are_known_with_their_interfaces() -> None
 
 
 def test_an_address_of_another_machine_is_refused_by_its_setting() -> None:
-    require_own(NodeConfig(bind="0.0.0.0", api_bind="127.0.0.1"))
+    OwnAddress(NodeConfig(bind="0.0.0.0", api_bind="127.0.0.1"))
     with pytest.raises(ConfigError, match=r"^bind: 192\.0\.2\.1 is no address of this machine, which has .*--bind"):
-        require_own(NodeConfig(bind="192.0.2.1"))
+        OwnAddress(NodeConfig(bind="192.0.2.1"))
     with pytest.raises(ConfigError, match=r"^api_bind: 192\.0\.2\.1 is no address"):
-        require_own(NodeConfig(api_bind="192.0.2.1"))
+        OwnAddress(NodeConfig(api_bind="192.0.2.1"))
 
 
 @pytest.mark.parametrize("version", [4, 6])
@@ -75,3 +75,68 @@ def test_a_machine_with_the_other_ip_version_alone_is_told_how_to_use_it(monkeyp
 
     with pytest.raises(ConfigError, match="set bind to ::"):
         guess_address(4)
+
+
+class Network:
+    """The interfaces of a machine that runs containers, and the source address of its default route."""
+
+    def __init__(self) -> None:
+        self.known = {"127.0.0.1": "lo"}
+        self.routed: str | None = None
+
+
+@pytest.fixture
+def network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Network:
+    made = Network()
+    (tmp_path / "docker0/bridge").mkdir(parents=True)
+    monkeypatch.setattr(own_address, "_INTERFACES", tmp_path)
+    monkeypatch.setattr(own_address, "_from_route", lambda version: made.routed)
+    monkeypatch.setattr(own_address, "addresses", lambda: made.known)
+    monkeypatch.setattr(own_address, "is_here", made.known.__contains__)
+    return made
+
+
+@pytest.mark.parametrize("bind", ["0.0.0.0", "192.168.1.10", "192.168.1.7/24", "eth0"])
+def test_only_a_node_with_data_starts_without_an_address(network: Network, bind: str) -> None:
+    with pytest.raises(ConfigError):
+        OwnAddress(NodeConfig(bind=bind))
+    own = OwnAddress(NodeConfig(bind=bind), has_data=True)
+    assert own.is_missing
+    assert own.best(is_reached=False) is None
+
+    network.known.update(BEFORE)
+    assert "192.168.1.10" == own.best(is_reached=False)
+
+
+@pytest.mark.parametrize("routed", [None, "192.168.1.10"])
+@pytest.mark.parametrize("early", [{"172.17.0.1": "docker0"}, {"169.254.3.3": "eth0"}])
+def test_node_leaves_a_makeshift_address_when_dhcp_responds(network: Network, early: dict, routed: str | None) -> None:
+    network.known.update(early)
+    own = OwnAddress(NodeConfig(bind="0.0.0.0"))
+    network.known.update(BEFORE)
+    network.routed = routed
+
+    assert "192.168.1.10" == own.best(is_reached=True)
+
+
+def test_node_follows_a_new_default_route_only_if_no_peer_reaches_it(network: Network) -> None:
+    network.known.update(BEFORE)
+    own = OwnAddress(NodeConfig(bind="0.0.0.0"))
+    network.known["10.8.0.2"] = "tun0"
+    network.routed = "10.8.0.2"
+
+    assert "192.168.1.10" == own.best(is_reached=True)
+    assert "10.8.0.2" == own.best(is_reached=False)
+
+
+@pytest.mark.parametrize("bind", ["192.168.1.0/24", "eth0"])
+def test_subnet_or_interface_excludes_other_networks(network: Network, bind: str) -> None:
+    network.known.update({"10.8.0.2": "tun0", **BEFORE})
+    network.routed = "10.8.0.2"
+    own = OwnAddress(NodeConfig(bind=bind))
+    assert "192.168.1.10" == own.listen_host
+
+    del network.known["192.168.1.10"]
+    assert own.best(is_reached=False) is None
+    network.known["192.168.1.77"] = "eth0"
+    assert "192.168.1.77" == own.best(is_reached=False)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import datetime as dt
 import json
 import os
 import resource
@@ -27,7 +26,8 @@ from crdtmesh.identity.invitations import InvitationBook, Token
 from crdtmesh.identity.joining import redeem
 from crdtmesh.identity.keys import parse_keys
 from crdtmesh.node.security import security
-from crdtmesh.node.security.security import EXPIRY_WARNING_DAYS, NodeSecurity
+from crdtmesh.node.security.expiry import EXPIRY_WARNING_DAYS
+from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.views import own_ports
 from crdtmesh.persistence.sqlite import SqliteOptions, SqliteStore
 
@@ -217,13 +217,13 @@ def test_running_node_keeps_its_credentials_if_the_files_are_corrupt(machine: Ma
     assert ends == node.expires_s
 
 
-def test_expiring_certificate_is_reported_a_month_ahead_and_renewed_in_place(machine: Machine) -> None:
+def test_expiring_certificate_is_reported_ahead_and_renewed_in_place(machine: Machine) -> None:
     machine.whole()
     machine.run(f"certs issue kitchen --renew --days {EXPIRY_WARNING_DAYS - 1}")
     node = machine.node(bind=EXPOSED)
     (warning,) = node.warnings()
     assert "certs issue kitchen --renew" in warning
-    (late,) = node._expiry_warnings(dt.datetime.now(dt.UTC) + dt.timedelta(days=EXPIRY_WARNING_DAYS))
+    (late,) = node._credential_warnings(time.time() + EXPIRY_WARNING_DAYS * 86_400)
     assert "ended on" in late
     ends = node.view().certificate_ends_s
 

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file crdtmesh/v1/cluster.proto.
  */
 export const file_crdtmesh_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQiewoOTWFqb3JpdHlTdGF0dXMSDAoEbGlzdBgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSDwoHbWlzc2luZxgDIAMoCRITCgttYXlfYmVfYXdheRgEIAEoDRINCgV2b3RlcxgFIAEoCBIWCg5leHBlY3RlZF9ub2RlcxgGIAEoDSJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiDgoMTGVhdmVSZXF1ZXN0Ig8KDUxlYXZlUmVzcG9uc2UiQgoORXhwbGFpblJlcXVlc3QSIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSDAoEcGVlchgCIAEoCSKVAgoPRXhwbGFpblJlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBXNoYXJkGAIgASgNEg0KBWZvdW5kGAMgASgIEg8KB3ZlcnNpb24YBCABKAQSIQoFdmFsdWUYBSABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgpzaXplX2J5dGVzGAYgASgEEhMKC2ZpbmdlcnByaW50GAcgASgJEikKB3dyaXRlcnMYCCADKAsyGC5jcmR0bWVzaC52MS5FbnRyeVdyaXRlchIMCgRub2RlGAkgASgJEioKBHBlZXIYCiABKAsyHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2Ui2gEKC0VudHJ5V3JpdGVyEhIKCnJlcGxpY2FfaWQYASABKAkSDAoEbm9kZRgCIAEoCRImCgRsaXZlGAMgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSEgoKbGl2ZV9jb3VudBgEIAEoBBIMCgRsYXN0GAUgASgEEikKB2FwcGxpZWQYBiADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBInCgVrbm93bhgHIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEgsKA2xvdxgIIAEoBCIqCgtEb3RJbnRlcnZhbBINCgVmaXJzdBgBIAEoBBIMCgRsYXN0GAIgASgEIkMKDkNoYW5nZXNSZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5Eg0KBWxpbWl0GAIgASgNIooBCg9DaGFuZ2VzUmVzcG9uc2USIgoDa2V5GAEgASgLMhUuY3JkdG1lc2gudjEuU3RhdGVLZXkSKQoHY2hhbmdlcxgCIAMoCzIYLmNyZHRtZXNoLnYxLkVudHJ5Q2hhbmdlEigKCXJldmlzaW9ucxgDIAMoCzIVLmNyZHRtZXNoLnYxLlJldmlzaW9uIqYBCgtFbnRyeUNoYW5nZRINCgVhdF9tcxgBIAEoAxINCgVub2RlcxgCIAMoCRIiCgZiZWZvcmUYAyABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRIhCgVhZnRlchgEIAEoCzISLmNyZHRtZXNoLnYxLlZhbHVlEhIKCmlzX3Vua25vd24YBSABKAgSDgoGYWN0aW9uGAYgASgJEg4KBmNhbGxlchgHIAEoCSI9CghSZXZpc2lvbhIOCgZudW1iZXIYASABKAQSIQoFdmFsdWUYAiABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZSKcAQoKV29ya1N0YXR1cxIMCgRraW5kGAEgASgJEg4KBnN5c3RlbRgCIAEoCRINCgVhY3RvchgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDwoHd2FpdGluZxgFIAEoBBIPCgdkZWxheWVkGAYgASgEEg8KB3J1bm5pbmcYByABKAQSDAoEZGVhZBgIIAEoBBIQCghvbGRlc3RfcxgJIAEoASJuCglTb3VyY2VMYWcSDgoGc3lzdGVtGAEgASgJEg0KBWFjdG9yGAIgASgJEg4KBnNvdXJjZRgDIAEoCRIPCgdwZW5kaW5nGAQgASgEEhAKCG9sZGVzdF9zGAUgASgBEg8KB3Byb2JsZW0YBiABKAkyswMKB0NsdXN0ZXISRAoHTWVtYmVycxIbLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuTWVtYmVyc1Jlc3BvbnNlEkEKBlN0YXR1cxIaLmNyZHRtZXNoLnYxLlN0YXR1c1JlcXVlc3QaGy5jcmR0bWVzaC52MS5TdGF0dXNSZXNwb25zZRJTCgxSZW1vdmVNZW1iZXISIC5jcmR0bWVzaC52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiEuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2USRAoHRXhwbGFpbhIbLmNyZHRtZXNoLnYxLkV4cGxhaW5SZXF1ZXN0GhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlEkQKB0NoYW5nZXMSGy5jcmR0bWVzaC52MS5DaGFuZ2VzUmVxdWVzdBocLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXNwb25zZRI+CgVMZWF2ZRIZLmNyZHRtZXNoLnYxLkxlYXZlUmVxdWVzdBoaLmNyZHRtZXNoLnYxLkxlYXZlUmVzcG9uc2ViBnByb3RvMw", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
+  fileDesc("ChljcmR0bWVzaC92MS9jbHVzdGVyLnByb3RvEgtjcmR0bWVzaC52MSIQCg5NZW1iZXJzUmVxdWVzdCI3Cg9NZW1iZXJzUmVzcG9uc2USJAoHbWVtYmVycxgBIAMoCzITLmNyZHRtZXNoLnYxLk1lbWJlciLuAQoGTWVtYmVyEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIrCgR0YWdzGAUgAygLMh0uY3JkdG1lc2gudjEuTWVtYmVyLlRhZ3NFbnRyeRIOCgZsaW5rZWQYBiABKAgSEAoIc3RhcnRfaWQYByABKAkSEAoIc3RhdGVfbXMYCCABKAQSEwoLaGVhcmRfYXRfbXMYCSABKAQaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiIAoNU3RhdHVzUmVxdWVzdBIPCgdkaWdlc3RzGAEgASgIItYFCg5TdGF0dXNSZXNwb25zZRIMCgRuYW1lGAEgASgJEg8KB2NsdXN0ZXIYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRIQCghzdGFydF9pZBgEIAEoCRIQCgh1cHRpbWVfcxgFIAEoARINCgVzdGF0ZRgGIAEoCRIRCglsaXN0ZW5lcnMYByADKAkSJgoFcGVlcnMYCCADKAsyFy5jcmR0bWVzaC52MS5QZWVyU3RhdHVzEioKB3N5c3RlbXMYCSADKAsyGS5jcmR0bWVzaC52MS5TeXN0ZW1TdGF0dXMSDQoFaG9zdHMYCiABKA0SDQoFY2FsbHMYCyABKAQSFAoMY2FsbHNfZmFpbGVkGAwgASgEEhAKCHdhcm5pbmdzGA0gAygJEjsKCGNvdW50ZXJzGA4gAygLMikuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2UuQ291bnRlcnNFbnRyeRItCghzZWN1cml0eRgPIAEoCzIbLmNyZHRtZXNoLnYxLlNlY3VyaXR5U3RhdHVzEiIKBGxhZ3MYECADKAsyFC5jcmR0bWVzaC52MS5QZWVyTGFnEi0KCG1ham9yaXR5GBEgASgLMhsuY3JkdG1lc2gudjEuTWFqb3JpdHlTdGF0dXMSEAoIY29tcGlsZWQYEiABKAgSKwoHc3RvcmFnZRgYIAEoCzIaLmNyZHRtZXNoLnYxLlN0b3JhZ2VTdGF0dXMSJQoEd29yaxgeIAMoCzIXLmNyZHRtZXNoLnYxLldvcmtTdGF0dXMSLQoNY29uc3VtZXJfbGFncxgfIAMoCzIWLmNyZHRtZXNoLnYxLlNvdXJjZUxhZxIvCg9wcm9qZWN0aW9uX2xhZ3MYICADKAsyFi5jcmR0bWVzaC52MS5Tb3VyY2VMYWcaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIocBCg1TdG9yYWdlU3RhdHVzEg0KBXN0b3JlGAEgASgJEgwKBGtleXMYAiADKAkSFwoPcm93c190b19lbmNyeXB0GAMgASgEEhYKDnJvd3NfZW5jcnlwdGVkGAQgASgEEigKBnVuaGVsZBgFIAMoCzIYLmNyZHRtZXNoLnYxLlVuaGVsZFN0b3JlIkYKC1VuaGVsZFN0b3JlEgwKBG5vZGUYASABKAkSDAoEcG9vbBgCIAEoCRIMCgRrZXlzGAMgAygJEg0KBXZvdGVyGAQgASgIIjMKB1BlZXJMYWcSDAoEbmFtZRgBIAEoCRIOCgZldmVudHMYAiABKAQSCgoCbXMYAyABKAQiewoOTWFqb3JpdHlTdGF0dXMSDAoEbGlzdBgBIAEoCRIOCgZ2b3RlcnMYAiADKAkSDwoHbWlzc2luZxgDIAMoCRITCgttYXlfYmVfYXdheRgEIAEoDRINCgV2b3RlcxgFIAEoCBIWCg5leHBlY3RlZF9ub2RlcxgGIAEoDSJ0Cg5TZWN1cml0eVN0YXR1cxIXCg9saW5rc19lbmNyeXB0ZWQYASABKAgSGAoQZ29zc2lwX2VuY3J5cHRlZBgCIAEoCBITCgtjZXJ0aWZpY2F0ZRgDIAEoCRIaChJjZXJ0aWZpY2F0ZV9lbmRzX3MYBCABKAMiVwoKUGVlclN0YXR1cxIMCgRuYW1lGAEgASgJEg4KBmxpbmtlZBgCIAEoCBIVCg1hd2FpdHNfcmVwYWlyGAMgASgIEhQKDHF1ZXVlZF9ieXRlcxgEIAEoBCJfCgxTeXN0ZW1TdGF0dXMSDgoGc3lzdGVtGAEgASgJEg8KB2VudHJpZXMYAiABKAQSDgoGZXZlbnRzGAMgASgEEg4KBmRpZ2VzdBgEIAEoCRIOCgZ2b3RlcnMYBSADKAkiMgoTUmVtb3ZlTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEg0KBWZvcmNlGAIgASgIIicKFFJlbW92ZU1lbWJlclJlc3BvbnNlEg8KB3N5c3RlbXMYASADKAkiNAoNUmV2b2tlUmVxdWVzdBIPCgdyZWNvcmRzGAEgASgJEhIKCmdvc3NpcF9rZXkYAiABKAwiaAoOUmV2b2tlUmVzcG9uc2USDwoHcmVjb3JkcxgBIAEoCRIRCglsYWNrc19rZXkYAiABKAgSEwoLdW5jb25maXJtZWQYAyADKAkSDgoGdW5hYmxlGAQgAygJEg0KBW9sZGVyGAUgAygJIg4KDExlYXZlUmVxdWVzdCIPCg1MZWF2ZVJlc3BvbnNlIkIKDkV4cGxhaW5SZXF1ZXN0EiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EgwKBHBlZXIYAiABKAkilQIKD0V4cGxhaW5SZXNwb25zZRIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVzaGFyZBgCIAEoDRINCgVmb3VuZBgDIAEoCBIPCgd2ZXJzaW9uGAQgASgEEiEKBXZhbHVlGAUgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSEgoKc2l6ZV9ieXRlcxgGIAEoBBITCgtmaW5nZXJwcmludBgHIAEoCRIpCgd3cml0ZXJzGAggAygLMhguY3JkdG1lc2gudjEuRW50cnlXcml0ZXISDAoEbm9kZRgJIAEoCRIqCgRwZWVyGAogASgLMhwuY3JkdG1lc2gudjEuRXhwbGFpblJlc3BvbnNlItoBCgtFbnRyeVdyaXRlchISCgpyZXBsaWNhX2lkGAEgASgJEgwKBG5vZGUYAiABKAkSJgoEbGl2ZRgDIAMoCzIYLmNyZHRtZXNoLnYxLkRvdEludGVydmFsEhIKCmxpdmVfY291bnQYBCABKAQSDAoEbGFzdBgFIAEoBBIpCgdhcHBsaWVkGAYgAygLMhguY3JkdG1lc2gudjEuRG90SW50ZXJ2YWwSJwoFa25vd24YByADKAsyGC5jcmR0bWVzaC52MS5Eb3RJbnRlcnZhbBILCgNsb3cYCCABKAQiKgoLRG90SW50ZXJ2YWwSDQoFZmlyc3QYASABKAQSDAoEbGFzdBgCIAEoBCJDCg5DaGFuZ2VzUmVxdWVzdBIiCgNrZXkYASABKAsyFS5jcmR0bWVzaC52MS5TdGF0ZUtleRINCgVsaW1pdBgCIAEoDSKKAQoPQ2hhbmdlc1Jlc3BvbnNlEiIKA2tleRgBIAEoCzIVLmNyZHRtZXNoLnYxLlN0YXRlS2V5EikKB2NoYW5nZXMYAiADKAsyGC5jcmR0bWVzaC52MS5FbnRyeUNoYW5nZRIoCglyZXZpc2lvbnMYAyADKAsyFS5jcmR0bWVzaC52MS5SZXZpc2lvbiKmAQoLRW50cnlDaGFuZ2USDQoFYXRfbXMYASABKAMSDQoFbm9kZXMYAiADKAkSIgoGYmVmb3JlGAMgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUSIQoFYWZ0ZXIYBCABKAsyEi5jcmR0bWVzaC52MS5WYWx1ZRISCgppc191bmtub3duGAUgASgIEg4KBmFjdGlvbhgGIAEoCRIOCgZjYWxsZXIYByABKAkiPQoIUmV2aXNpb24SDgoGbnVtYmVyGAEgASgEEiEKBXZhbHVlGAIgASgLMhIuY3JkdG1lc2gudjEuVmFsdWUinAEKCldvcmtTdGF0dXMSDAoEa2luZBgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDQoFYWN0b3IYAyABKAkSDgoGYWN0aW9uGAQgASgJEg8KB3dhaXRpbmcYBSABKAQSDwoHZGVsYXllZBgGIAEoBBIPCgdydW5uaW5nGAcgASgEEgwKBGRlYWQYCCABKAQSEAoIb2xkZXN0X3MYCSABKAEibgoJU291cmNlTGFnEg4KBnN5c3RlbRgBIAEoCRINCgVhY3RvchgCIAEoCRIOCgZzb3VyY2UYAyABKAkSDwoHcGVuZGluZxgEIAEoBBIQCghvbGRlc3RfcxgFIAEoARIPCgdwcm9ibGVtGAYgASgJMvYDCgdDbHVzdGVyEkQKB01lbWJlcnMSGy5jcmR0bWVzaC52MS5NZW1iZXJzUmVxdWVzdBocLmNyZHRtZXNoLnYxLk1lbWJlcnNSZXNwb25zZRJBCgZTdGF0dXMSGi5jcmR0bWVzaC52MS5TdGF0dXNSZXF1ZXN0GhsuY3JkdG1lc2gudjEuU3RhdHVzUmVzcG9uc2USUwoMUmVtb3ZlTWVtYmVyEiAuY3JkdG1lc2gudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBohLmNyZHRtZXNoLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlEkEKBlJldm9rZRIaLmNyZHRtZXNoLnYxLlJldm9rZVJlcXVlc3QaGy5jcmR0bWVzaC52MS5SZXZva2VSZXNwb25zZRJECgdFeHBsYWluEhsuY3JkdG1lc2gudjEuRXhwbGFpblJlcXVlc3QaHC5jcmR0bWVzaC52MS5FeHBsYWluUmVzcG9uc2USRAoHQ2hhbmdlcxIbLmNyZHRtZXNoLnYxLkNoYW5nZXNSZXF1ZXN0GhwuY3JkdG1lc2gudjEuQ2hhbmdlc1Jlc3BvbnNlEj4KBUxlYXZlEhkuY3JkdG1lc2gudjEuTGVhdmVSZXF1ZXN0GhouY3JkdG1lc2gudjEuTGVhdmVSZXNwb25zZWIGcHJvdG8z", [file_crdtmesh_v1_state, file_crdtmesh_v1_values]);
 
 /**
  * @generated from message crdtmesh.v1.MembersRequest
@@ -598,6 +598,79 @@ export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@_
   messageDesc(file_crdtmesh_v1_cluster, 13);
 
 /**
+ * @generated from message crdtmesh.v1.RevokeRequest
+ */
+export type RevokeRequest = Message<"crdtmesh.v1.RevokeRequest"> & {
+  /**
+   * One record per line. Records without a valid signature are ignored.
+   *
+   * @generated from field: string records = 1;
+   */
+  records: string;
+
+  /**
+   * The gossip key that a rotation order among the records names.
+   *
+   * @generated from field: bytes gossip_key = 2;
+   */
+  gossipKey: Uint8Array;
+};
+
+/**
+ * Describes the message crdtmesh.v1.RevokeRequest.
+ * Use `create(RevokeRequestSchema)` to create a new message.
+ */
+export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 14);
+
+/**
+ * @generated from message crdtmesh.v1.RevokeResponse
+ */
+export type RevokeResponse = Message<"crdtmesh.v1.RevokeResponse"> & {
+  /**
+   * This node's revocation list.
+   *
+   * @generated from field: string records = 1;
+   */
+  records: string;
+
+  /**
+   * Whether this node lacks the key of the newest rotation order.
+   *
+   * @generated from field: bool lacks_key = 2;
+   */
+  lacksKey: boolean;
+
+  /**
+   * The nodes that have not confirmed the list and the key.
+   *
+   * @generated from field: repeated string unconfirmed = 3;
+   */
+  unconfirmed: string[];
+
+  /**
+   * Those of them that are running and have not stored the list. A rotation would partition them.
+   *
+   * @generated from field: repeated string unable = 4;
+   */
+  unable: string[];
+
+  /**
+   * The nodes that run a version without revocation.
+   *
+   * @generated from field: repeated string older = 5;
+   */
+  older: string[];
+};
+
+/**
+ * Describes the message crdtmesh.v1.RevokeResponse.
+ * Use `create(RevokeResponseSchema)` to create a new message.
+ */
+export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
+  messageDesc(file_crdtmesh_v1_cluster, 15);
+
+/**
  * @generated from message crdtmesh.v1.LeaveRequest
  */
 export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
@@ -608,7 +681,7 @@ export type LeaveRequest = Message<"crdtmesh.v1.LeaveRequest"> & {
  * Use `create(LeaveRequestSchema)` to create a new message.
  */
 export const LeaveRequestSchema: GenMessage<LeaveRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 14);
+  messageDesc(file_crdtmesh_v1_cluster, 16);
 
 /**
  * @generated from message crdtmesh.v1.LeaveResponse
@@ -621,7 +694,7 @@ export type LeaveResponse = Message<"crdtmesh.v1.LeaveResponse"> & {
  * Use `create(LeaveResponseSchema)` to create a new message.
  */
 export const LeaveResponseSchema: GenMessage<LeaveResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 15);
+  messageDesc(file_crdtmesh_v1_cluster, 17);
 
 /**
  * @generated from message crdtmesh.v1.ExplainRequest
@@ -647,7 +720,7 @@ export type ExplainRequest = Message<"crdtmesh.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 16);
+  messageDesc(file_crdtmesh_v1_cluster, 18);
 
 /**
  * @generated from message crdtmesh.v1.ExplainResponse
@@ -723,7 +796,7 @@ export type ExplainResponse = Message<"crdtmesh.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 17);
+  messageDesc(file_crdtmesh_v1_cluster, 19);
 
 /**
  * What this node knows of the dots of one replica id, which is one run of one node.
@@ -791,7 +864,7 @@ export type EntryWriter = Message<"crdtmesh.v1.EntryWriter"> & {
  * Use `create(EntryWriterSchema)` to create a new message.
  */
 export const EntryWriterSchema: GenMessage<EntryWriter> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 18);
+  messageDesc(file_crdtmesh_v1_cluster, 20);
 
 /**
  * @generated from message crdtmesh.v1.DotInterval
@@ -813,7 +886,7 @@ export type DotInterval = Message<"crdtmesh.v1.DotInterval"> & {
  * Use `create(DotIntervalSchema)` to create a new message.
  */
 export const DotIntervalSchema: GenMessage<DotInterval> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 19);
+  messageDesc(file_crdtmesh_v1_cluster, 21);
 
 /**
  * @generated from message crdtmesh.v1.ChangesRequest
@@ -839,7 +912,7 @@ export type ChangesRequest = Message<"crdtmesh.v1.ChangesRequest"> & {
  * Use `create(ChangesRequestSchema)` to create a new message.
  */
 export const ChangesRequestSchema: GenMessage<ChangesRequest> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 20);
+  messageDesc(file_crdtmesh_v1_cluster, 22);
 
 /**
  * @generated from message crdtmesh.v1.ChangesResponse
@@ -870,7 +943,7 @@ export type ChangesResponse = Message<"crdtmesh.v1.ChangesResponse"> & {
  * Use `create(ChangesResponseSchema)` to create a new message.
  */
 export const ChangesResponseSchema: GenMessage<ChangesResponse> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 21);
+  messageDesc(file_crdtmesh_v1_cluster, 23);
 
 /**
  * One change. If `before` or `after` is absent, the entry did not exist at that point.
@@ -930,7 +1003,7 @@ export type EntryChange = Message<"crdtmesh.v1.EntryChange"> & {
  * Use `create(EntryChangeSchema)` to create a new message.
  */
 export const EntryChangeSchema: GenMessage<EntryChange> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 22);
+  messageDesc(file_crdtmesh_v1_cluster, 24);
 
 /**
  * @generated from message crdtmesh.v1.Revision
@@ -952,7 +1025,7 @@ export type Revision = Message<"crdtmesh.v1.Revision"> & {
  * Use `create(RevisionSchema)` to create a new message.
  */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 23);
+  messageDesc(file_crdtmesh_v1_cluster, 25);
 
 /**
  * The durable work of one kind for one action.
@@ -1023,7 +1096,7 @@ export type WorkStatus = Message<"crdtmesh.v1.WorkStatus"> & {
  * Use `create(WorkStatusSchema)` to create a new message.
  */
 export const WorkStatusSchema: GenMessage<WorkStatus> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 24);
+  messageDesc(file_crdtmesh_v1_cluster, 26);
 
 /**
  * How far a consumer group or a projection is behind one source.
@@ -1075,7 +1148,7 @@ export type SourceLag = Message<"crdtmesh.v1.SourceLag"> & {
  * Use `create(SourceLagSchema)` to create a new message.
  */
 export const SourceLagSchema: GenMessage<SourceLag> = /*@__PURE__*/
-  messageDesc(file_crdtmesh_v1_cluster, 25);
+  messageDesc(file_crdtmesh_v1_cluster, 27);
 
 /**
  * @generated from service crdtmesh.v1.Cluster
@@ -1112,6 +1185,17 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RemoveMemberRequestSchema;
     output: typeof RemoveMemberResponseSchema;
+  },
+  /**
+   * Applies revocation records that `crdtmesh members revoke` has signed with the CA's key, and sends them to all
+   * members. An empty request only reads the list.
+   *
+   * @generated from rpc crdtmesh.v1.Cluster.Revoke
+   */
+  revoke: {
+    methodKind: "unary";
+    input: typeof RevokeRequestSchema;
+    output: typeof RevokeResponseSchema;
   },
   /**
    * Returns the CRDT metadata of one entry on this node: its store, dots, causal contexts and last writers. Everything

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from crdtmesh.cli.security import revoke
 from crdtmesh.cli.support.client import DefaultGroup, client_command
 from crdtmesh.cli.support.tables import echo, echo_table
 
@@ -24,7 +25,10 @@ _FORCED: Final = (
 
 @click.group(name="members", cls=DefaultGroup, default="list")
 def command() -> None:
-    """List the cluster's members, or remove a member permanently."""
+    """List the cluster's members, or remove or lock out a member."""
+
+
+command.add_command(revoke.command)
 
 
 @command.command(name="list")
@@ -64,7 +68,7 @@ async def remove(client: Client, *, output: str, name: str, force: bool) -> None
 
     The node no longer counts toward a majority or appears in the member list. The removal is rejected if the node is
     alive: use crdtmesh leave there instead. It is also rejected if no majority of the voters responds, unless there are
-    only two. If a removed node returns, it catches up and becomes a voter again.
+    only two. If a removed node returns, it catches up and becomes a voter again. To prevent that, use revoke.
     """
     if force:
         click.echo(_FORCED, err=True)

@@ -1,0 +1,307 @@
+"""Bad input to certificate renewal, revocation and key rotation, between nodes that run in this process."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import os
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from crdtmesh.config.settings import NodeConfig
+from crdtmesh.edge.access import Forbidden
+from crdtmesh.identity import files, renewal
+from crdtmesh.identity.authority import Authority, new_request
+from crdtmesh.identity.errors import IdentityError
+from crdtmesh.identity.files import write_secret
+from crdtmesh.identity.keys import encode_keys
+from crdtmesh.identity.names import Name
+from crdtmesh.identity.revocations import RevocationList
+from crdtmesh.identity.trust_messages import MESSAGE_SIZE_BYTES_MAX, TrustMessage
+from crdtmesh.links.greeting import PlainGreeter
+from crdtmesh.node.members.lockout import TrustGreeter
+from crdtmesh.node.security import renewer
+from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.node.security.trust import Peer, Trust
+from crdtmesh.node.security.trust_streams import AcceptedExchange, Response
+
+DAY_S = 86_400
+OLD_KEY, NEW_KEY, NEWEST_KEY = (bytes([number]) * 32 for number in range(3))
+
+
+def days_ago(days: int) -> dt.datetime:
+    return dt.datetime.now(dt.UTC) - dt.timedelta(days=days)
+
+
+class Shop:
+    """A CA, the operator's revocation list, and three machines whose certificates are due. The office has the key."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.authority = Authority.new("shop", now=days_ago(1_000))
+        self.signed = RevocationList(folder / "signed", "shop", self.authority.certificate)
+        self.members = {"office", "till", "stock"}
+        write_secret(folder / "office/authority.key", self.authority.key)
+        self.office, self.till, self.stock = map(self.enrol, ("office", "till", "stock"))
+
+    def enrol(self, name: str, age_days: int = 300) -> Trust:
+        request = new_request(name)
+        certificate = self.authority.sign(request.signing_request, Name("shop", "node", name), now=days_ago(age_days))
+        for file, data in (
+            (f"nodes/{name}.pem", request.bundle(certificate)),
+            ("authority.pem", self.authority.certificate),
+            ("gossip.keys", encode_keys([OLD_KEY])),
+        ):
+            write_secret(self.folder / name / file, data, replaces=True)
+        return self.start(name)
+
+    def start(self, name: str, **settings: Any) -> Trust:
+        config = NodeConfig(name=name, cluster="shop", identity_dir=self.folder / name, **settings)
+        return Trust(NodeSecurity(config), is_member=self.members.__contains__)
+
+    def revoke_till(self, key: bytes = NEW_KEY) -> None:
+        self.signed.revoke(self.authority, self.till.security.name)
+        self.signed.rotate(self.authority, key)
+        self.office.apply(self.signed.records, key)
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Shop:
+    return Shop(tmp_path)
+
+
+def peer(node: Trust) -> Peer:
+    return Peer(node.security.name, node.security.certificate)
+
+
+def ask(sender: Trust, receiver: Trust, **changes: Any) -> TrustMessage:
+    """Runs one round of an exchange, with some fields of the request changed, and returns the response."""
+    request = replace(sender.compose(peer(receiver), None), **changes)
+    response = receiver.respond(peer(sender), TrustMessage.decode(request.encode()))
+    sender.receive(peer(receiver), response)
+    return response
+
+
+def ask_renewal(sender: Trust, receiver: Trust, **changes: Any) -> TrustMessage:
+    return ask(sender, receiver, signing_request=sender.security.signing_request(), **changes)
+
+
+def test_member_gets_a_certificate_with_the_same_lifetime(shop: Shop) -> None:
+    before = shop.till.security.validity
+    shop.till.security.install(ask_renewal(shop.till, shop.office).certificate)
+
+    after = shop.start("till").security.validity
+    assert before.lifetime_s == after.lifetime_s
+    assert before.end_s + 298 * DAY_S < after.end_s
+    assert "not due" in ask_renewal(shop.till, shop.office).refusal
+
+
+@pytest.mark.parametrize(
+    ("role", "name", "key"), [("node", "stock", "till"), ("operator", "till", "till"), ("node", "till", "stock")]
+)
+def test_signing_request_for_another_name_role_or_key_is_refused(shop: Shop, role: Any, name: str, key: str) -> None:
+    request = renewal.signing_request(getattr(shop, key).security.certificate, Name("shop", role, name))
+
+    assert b"" == ask(shop.till, shop.office, signing_request=request).certificate
+    assert {"trust.refused.other_name": 1} == shop.office.counters()
+
+
+def test_removed_or_revoked_node_gets_no_certificate(shop: Shop) -> None:
+    shop.members.remove("stock")
+    shop.revoke_till()
+
+    assert b"" == ask_renewal(shop.stock, shop.office).certificate
+    assert b"" == ask_renewal(shop.till, shop.office).certificate
+    assert {"trust.refused.not_a_member": 1, "trust.refused.revoked": 1} == shop.office.counters()
+
+
+def test_setting_turns_renewal_off(shop: Shop) -> None:
+    office = shop.start("office", certificate_renewal=False)
+
+    assert b"" == ask_renewal(shop.till, office).certificate
+    assert "certificate_renewal is false" in office.security.warnings()[0]
+
+
+@pytest.mark.parametrize("days", [-30, 30])
+async def test_issuer_with_a_wrong_clock_replaces_no_certificate(
+    shop: Shop, days: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    true_s = int(time.time()) + days * DAY_S
+    assert b"" == ask_renewal(shop.till, shop.office, time_s=true_s).certificate
+    assert {"trust.refused.clock": 1} == shop.office.counters()
+
+    async def exchange(*_: Any) -> Response:
+        return Response(peer(shop.till), TrustMessage(time_s=true_s))
+
+    monkeypatch.setattr(renewer, "exchange", exchange)
+    own = shop.office.security.certificate
+    for peers, cause in (({"till": None}, "clocks differ"), ({}, "confirm this machine's clock")):
+        await renewer.Renewer(shop.office, peers=peers.copy, is_only_member=lambda: False).renew()
+        assert own == shop.office.security.certificate
+        assert cause in shop.office.security.warnings()[0]
+
+
+def test_node_installs_only_a_trusted_fresh_certificate_of_its_own(shop: Shop) -> None:
+    till = shop.till.security
+    request, before = till.signing_request(), till.certificate
+    for offered in (
+        shop.authority.sign(request, till.name, now=days_ago(-2)),
+        shop.authority.sign(request, till.name, now=days_ago(310)),
+        Authority.new("shop", now=days_ago(0)).sign(request, till.name, now=days_ago(0)),
+        ask_renewal(shop.stock, shop.office).certificate,
+        b"no certificate",
+    ):
+        with pytest.raises(IdentityError):
+            till.install(offered)
+
+    assert before == shop.start("till").security.certificate
+
+
+@pytest.mark.parametrize(("age_days", "cause"), [(400, "has expired"), (-5, "not valid yet")])
+def test_outdated_certificate_starts_a_node_but_authenticates_nothing(shop: Shop, age_days: int, cause: str) -> None:
+    till = shop.enrol("till", age_days)
+    assert till.security.is_isolated
+    assert cause in till.security.warnings()[0]
+
+    assert b"" == over_tls(till, shop.start("office"), TrustMessage().encode())
+    assert b"" != over_tls(shop.stock, shop.office, TrustMessage().encode())
+
+
+def over_tls(sender: Trust, receiver: Trust, data: bytes) -> bytes:
+    channel, accepted = sender.security.links.channel(dials=True), AcceptedExchange(receiver, "memory")
+    channel.receive(accepted.receive(channel.take_outgoing()))
+    channel.seal(data)
+    return channel.receive(accepted.receive(channel.take_outgoing()))
+
+
+def test_malformed_or_oversized_message_is_refused(shop: Shop) -> None:
+    for data in (b"[]\n", bytes(MESSAGE_SIZE_BYTES_MAX + 1)):
+        assert b"" == over_tls(shop.till, shop.office, data)
+
+    assert {"trust.refused.malformed": 2} == shop.office.counters()
+
+
+def test_record_without_a_valid_signature_is_refused(shop: Shop, tmp_path: Path) -> None:
+    other = Shop(tmp_path / "other")
+    other.revoke_till()
+    shop.signed.revoke(shop.authority, shop.till.security.name)
+    altered = replace(shop.signed.records[0], subject=shop.stock.security.name.uri)
+    ask(shop.till, shop.office, records=(*other.signed.records, altered), gossip_key=NEW_KEY)
+
+    assert () == shop.office.security.revocations.records
+    assert (OLD_KEY,) == shop.office.security.keyring.keys
+    assert {"trust.refused.signature": 3, "trust.refused.unordered_key": 1} == shop.office.counters()
+
+
+def test_replayed_rotation_order_is_refused_after_a_restart(shop: Shop) -> None:
+    shop.revoke_till()
+    recorded = shop.signed.records
+    shop.revoke_till(NEWEST_KEY)
+    office = shop.start("office")
+    ask(shop.stock, office, records=recorded, gossip_key=NEW_KEY)
+
+    assert (NEWEST_KEY,) == office.security.keyring.keys
+    assert {"trust.refused.outdated_record": 1, "trust.refused.unordered_key": 1} == office.counters()
+
+
+def test_order_does_not_undo_a_later_rotation_by_hand(shop: Shop) -> None:
+    shop.revoke_till()
+    shop.office.security.keyring.install(NEWEST_KEY)
+    shop.office.security.keyring.use(NEWEST_KEY)
+    shop.office.security.keys_changed()
+    office = shop.start("office")
+    office.apply(shop.signed.records, NEW_KEY)
+
+    assert NEWEST_KEY == office.security.keyring.keys[0]
+
+
+def test_new_key_goes_only_to_a_trusted_node_that_has_stored_the_records(shop: Shop) -> None:
+    shop.revoke_till()
+
+    assert b"" == ask(shop.till, shop.office, records=shop.signed.records, lacks_key=True).gossip_key
+    assert b"" == ask(shop.stock, shop.office, lacks_key=True).gossip_key
+    assert b"" == ask(shop.stock, shop.office, is_stored=False).gossip_key
+    ask(shop.stock, shop.office)
+    assert (NEW_KEY,) == shop.stock.security.keyring.keys
+
+
+def test_link_waits_until_the_records_are_merged(shop: Shop) -> None:
+    shop.revoke_till()
+    hello = TrustGreeter(shop.office, PlainGreeter()).capabilities()
+    greeter = TrustGreeter(shop.stock, PlainGreeter())
+    assert "revocation list" in greeter.meets("office", hello)
+
+    ask(shop.stock, shop.office)
+    assert "" == greeter.meets("office", hello)
+
+
+def test_ban_covers_a_renewed_certificate_and_a_readmission_only_the_new_key(shop: Shop) -> None:
+    shop.till.security.install(ask_renewal(shop.till, shop.office).certificate)
+    stolen = peer(shop.till)
+    shop.revoke_till()
+    assert shop.office.is_banned(stolen)
+
+    replacement = shop.enrol("till")
+    shop.signed.readmit(shop.authority, *peer(replacement))
+    replacement.apply(shop.signed.records)
+    replacement.security.install(ask_renewal(replacement, shop.office).certificate)
+    assert not shop.office.is_banned(peer(replacement))
+    assert shop.office.is_banned(stolen)
+
+
+def test_running_node_restores_a_deleted_list(shop: Shop) -> None:
+    shop.revoke_till()
+    (shop.folder / "office/revocations.txt").unlink()
+    shop.office.security.refresh()
+
+    assert shop.start("office").is_banned(peer(shop.till))
+
+
+async def test_revoked_client_certificate_ends_its_streams_and_is_refused(shop: Shop) -> None:
+    access, holder = shop.office.security.access, Name("shop", "client", "scanner")
+    credentials = {"is_local": False, "foreign": "via", "uris": [holder.uri]}
+    access.enter("crdtmesh.v1.State/Watch", **credentials)
+    ended = []
+    with access.lasting(lambda: ended.append(True)):
+        shop.signed.revoke(shop.authority, holder)
+        shop.office.apply(shop.signed.records)
+
+    assert [True] == ended
+    with pytest.raises(Forbidden, match="revoked"):
+        access.enter("crdtmesh.v1.State/Get", **credentials)
+
+
+def test_power_cut_at_any_write_leaves_files_that_work(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop.revoke_till()
+    folder, images = shop.folder / "stock", []
+
+    def save_image(handle: int) -> None:
+        """Copies the folder as a power cut would leave it: the file that is being synced has lost its contents."""
+        images.append(shutil.copytree(folder, shop.folder / f"image-{len(images)}"))
+        for path in folder.rglob("*"):
+            if path.is_file() and os.path.samestat(path.stat(), os.fstat(handle)):
+                (images[-1] / path.relative_to(folder)).write_bytes(b"")
+
+    def catch_up(node: Trust) -> None:
+        ask(node, shop.office)
+        with contextlib.suppress(IdentityError):  # it is renewed already
+            node.security.install(ask_renewal(node, shop.office).certificate)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "sync", save_image)
+        catch_up(shop.stock)
+
+    assert 6 <= len(images)
+    for image in images:
+        shutil.rmtree(folder)
+        image.rename(folder)
+        stock = shop.start("stock")
+        assert stock.is_banned(peer(shop.till)) or (OLD_KEY,) == stock.security.keyring.keys
+        catch_up(stock)
+        assert (NEW_KEY,) == stock.security.keyring.keys
+        assert [] == stock.security.warnings()
