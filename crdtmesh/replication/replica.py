@@ -687,7 +687,7 @@ class Replica:
 
         Decodes no entries. Complexity: O(keys).
         """
-        for shard in self._systems:
+        for shard in list(self._systems):  # the caller may pause, and a shard may be added meanwhile
             names = [name for name in shard.entries.keys_of(type_name) if mark.encode() in name]
             yield from (EntryKey(shard.system, name.decode(), type_name) for name in names)
 
