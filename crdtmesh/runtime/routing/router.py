@@ -18,10 +18,11 @@ from crdtmesh.common.levels import (
     WRITE_LEVEL_METADATA,
     level_in,
 )
+from crdtmesh.crdts.errors import InvalidOperation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
-from crdtmesh.runtime.definition import READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
+from crdtmesh.runtime.definition import OPAQUE_TYPE, READ_ACTIONS, STATE_TYPE_PREFIX, ActorDefinition, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import COMMANDS, CONFIRM, DURABLE_TIMEOUT_BIT, ONE_WAY_TIMEOUT_MS, CallExtra
 from crdtmesh.runtime.registry.instances import Instances
@@ -32,6 +33,7 @@ from crdtmesh.runtime.registry.records import Activation, Caller, CallTuple, Hos
 from crdtmesh.runtime.routing.cancellation import CallCancellation
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
+from crdtmesh.runtime.routing.state_edits import for_hosts
 from crdtmesh.runtime.routing.targets import TargetSelector, may_wait
 from crdtmesh.runtime.routing.unplaced import RIGHTS_AWAITED, Unplaced
 from crdtmesh.runtime.routing.validation import TERMS, Validator, terms_problem
@@ -168,6 +170,12 @@ class Router:
         address = address_of(update.key.system, update.key.key)
         turn = self.admit(caller, (number, address, "", "", b"", update.timeout_ms, None), now_ns=now_ns)
         if turn is not None:
+            if update.others or update.key.type_name == OPAQUE_TYPE:
+                try:
+                    update = for_hosts(update, self._hosts.definition, self._kernel.replica.written)
+                except InvalidOperation as error:
+                    self._replies.fail(turn, ErrorCode.INVALID_OPERATION, Outcome.NOT_APPLIED, str(error))
+                    return
             turn.kind, turn.update, turn.outbox_calls = TurnKind.UPDATE, update, outbox_calls
             turn.operation_id, turn.write_level = update.operation_id, update.level
             self.place_update(turn, update, now_ns=now_ns)

@@ -1,0 +1,49 @@
+"""A direct update of a single-writer actor is stored in the format of its host, or is refused."""
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.update import Update
+from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.state.linearizable_registers import current
+from crdtmesh.runtime.state.opaque_state import OpaqueState, to_plain
+from crdtmesh.sdk.entries.json_values import plain_json
+from crdtmesh.wire import payloads
+from tests.unit.crdtmesh.runtime.cluster import TILL_KEY, Cluster
+from tests.unit.crdtmesh.runtime.mesh import CALLER
+
+URL = "v1.state.crdtmesh/spawn.JSONType"
+PRINTED = {"@type": URL, "value": {"count": 500}, "@tags": {"shelf": "a"}}
+EDITED = PRINTED | {"value": {"count": 7, "notes": [{"text": "é" * 200}]}}
+
+
+def edit(operation, value):
+    """Edits the state `PRINTED`. Returns the node, and what `state get` prints afterwards."""
+    mesh = Cluster()
+    mesh.add("a", "1")
+    node = mesh.nodes["b"]
+    stored = to_plain(OpaqueState(URL, payloads.encode(PRINTED["value"])[1], PRINTED["@tags"]))
+    for each in (Operation("set", (stored,)), Operation(operation, (value,))):
+        node.calls += 1
+        node.runtime.at(node.now_ns, node.wall_ms).update(CALLER, node.calls, Update(TILL_KEY, [each]))
+        mesh.deliver()
+    return node, plain_json(current(node.replica.read(TILL_KEY))[0])
+
+
+@pytest.mark.parametrize("operation", ["set", "swap"])
+@pytest.mark.parametrize("value", [EDITED, EDITED["value"]])
+def test_edit_takes_the_printed_form_or_a_bare_object(operation, value):
+    _, printed = edit(operation, value)
+    assert EDITED == printed
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["{count: 7}", {"count": b"7"}, {"@type": URL, "count": 7}, EDITED | {"@type": "x/y"}, EDITED | {"@tags": 1}],
+)
+def test_edit_that_a_host_could_not_read_is_refused(value):
+    node, printed = edit("set", value)
+    reply = node.failure(node.calls)
+    assert Outcome.NOT_APPLIED is reply.outcome
+    assert "single-writer actor" in reply.message
+    assert PRINTED == printed
