@@ -1,8 +1,8 @@
 """Notes on the Pydantic models in a payload: the facts about them that their JSON does not show.
 
 A model's JSON has all its fields, so that receivers in any language see the defaults. A Python receiver also needs to
-know which fields were left unset, because a partial update must not overwrite them, and whether the model is a subclass
-of the class that it expects. The notes travel next to the JSON, as a tree with the shape of the value:
+know which fields were left unset, because a partial update must not overwrite them, and for which other classes the
+JSON could be mistaken. The notes travel next to the JSON, as a tree with the shape of the value:
 
     {"in": {"patch": {"unset": ["email"], "extends": ["Contact"]}}}
 
@@ -13,14 +13,15 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import typing
 from collections import deque
 from typing import Any, Final
 
 SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
 
-class SubclassLost(ValueError):
-    """A model was read as its base class, which lacks some of its fields."""
+class WrongClass(ValueError):
+    """A model was read as its base class, which lacks some of its fields, or as another member of its union."""
 
 
 def is_model(kind: Any) -> bool:
@@ -50,8 +51,11 @@ def children_of(value: Any) -> dict[str, Any]:
     return {}
 
 
-def notes_on(value: Any) -> dict[str, Any]:
-    """Returns the notes on the models in a value; empty if their JSON says everything."""
+def notes_on(value: Any, alternatives: tuple[Any, ...] = ()) -> dict[str, Any]:
+    """Returns the notes on the models in a value; empty if their JSON says everything.
+
+    `alternatives` are the model classes that the enclosing field allows.
+    """
     kind: Any = type(value)
     notes: dict[str, Any] = {}
     children = children_of(value)
@@ -60,8 +64,14 @@ def notes_on(value: Any) -> dict[str, Any]:
             notes["unset"] = unset
         if bases := _smaller_bases(kind):
             notes["extends"] = bases
+        twins = [each for each in alternatives if sent_fields(each) == sent_fields(kind)]
+        if kind in twins and len(twins) > 1:
+            notes["is_not"] = [each.__name__ for each in twins if each.__name__ != kind.__name__]
     for step, child in children.items():
-        if type(child) not in SCALARS and (inner := notes_on(child)):
+        if type(child) in SCALARS:
+            continue
+        allowed = _models_in(kind.model_fields[step].annotation) if is_model(kind) else alternatives
+        if inner := notes_on(child, allowed):
             notes.setdefault("in", {})[step] = inner
     return notes
 
@@ -70,21 +80,29 @@ def apply_notes(notes: Any, value: Any, *, allows_base: bool = False) -> None:
     """Marks the fields that the sender left unset as unset in a received value. Malformed notes are ignored.
 
     Raises:
-        SubclassLost: a model has arrived as its base class, unless `allows_base`.
+        WrongClass: a model has arrived as another class, unless `allows_base`.
     """
     if not isinstance(notes, dict):
         return
     kind = type(value)
     if is_model(kind):
         if not allows_base and kind.__name__ in _names(notes.get("extends")) and not value.model_extra:
-            raise SubclassLost(
+            raise WrongClass(
                 f"expected {kind.__name__}, got a subclass whose further fields would be lost; "
                 "name the subclass in the annotation, in a union"
             )
+        if not allows_base and kind.__name__ in _names(notes.get("is_not")):
+            raise WrongClass(f"another class has the same fields as {kind.__name__}; give them a Literal field")
         value.model_fields_set.difference_update(_names(notes.get("unset")))
     if isinstance(inner := notes.get("in"), dict):
         for step, child in children_of(value).items():
             apply_notes(inner.get(step), child, allows_base=allows_base)
+
+
+def _models_in(annotation: Any) -> tuple[Any, ...]:
+    if is_model(annotation):
+        return (annotation,)
+    return tuple(model for argument in typing.get_args(annotation) for model in _models_in(argument))
 
 
 def _names(listed: Any) -> list[str]:

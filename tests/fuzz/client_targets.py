@@ -22,9 +22,10 @@ from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import RegistrationRefused
 from crdtmesh.runtime.messages import StateUpdate
-from crdtmesh.wire import values
+from crdtmesh.wire import payloads, values
 from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
+from crdtmesh.wire.model_notes import apply_notes
 from tests.fuzz.engine import Target
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
 
@@ -47,6 +48,12 @@ def _session_tokens() -> list[bytes]:
 def _mutations(data: bytes) -> None:
     with suppress(CodecError, CrdtError):
         values.mutations_from_bytes(data)
+
+
+def _payload(data: bytes) -> None:
+    notes = payloads.notes_in(payloads.JSON_TYPE_URL, data)
+    with suppress(payloads.PayloadError):
+        apply_notes(notes, payloads.decode(payloads.JSON_TYPE_URL, data))
 
 
 def _registration(data: bytes) -> None:
@@ -122,6 +129,7 @@ TARGETS: Final = (
         _session_token,
     ),
     Target("mutations", ("crdtmesh.wire.values",), lambda: [b"\x0a\x05\x0a\x03add"], _mutations),
+    Target("payload", ("crdtmesh.wire.",), lambda: [b'\x0a\x04[{}]\x6a\x0f{"in":{"0":{}}}'], _payload),
     Target("registration", ("crdtmesh.edge.adapters.registration",), _registrations, _registration),
     Target("turn_answer", ("crdtmesh.wire.",), _turn_answers, _turn_answer),
     Target(

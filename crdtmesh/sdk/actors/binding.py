@@ -25,7 +25,7 @@ from crdtmesh.sdk.actors.mismatch import Invalid
 from crdtmesh.sdk.actors.type_hints import bare, members_of
 from crdtmesh.sdk.errors import DefinitionError
 from crdtmesh.wire import payloads
-from crdtmesh.wire.model_notes import SubclassLost, apply_notes
+from crdtmesh.wire.model_notes import WrongClass, apply_notes
 
 MISSING: Final = inspect.Parameter.empty
 """Marks a call without a payload, or a parameter without a default."""
@@ -125,7 +125,7 @@ class Signature:
             named = dict(zip(self._by_name, arguments, strict=True))
             try:
                 apply_notes(notes, arguments[0] if signature._is_one_argument(value) else named)
-            except SubclassLost as error:
+            except WrongClass as error:
                 raise ArgumentUnreadable(f"{self.action}: {error}") from None
         return arguments
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import typing
+import warnings
 from typing import Any, Final, NamedTuple
 
 from crdtmesh.common.state_versions import state_version, versioned_url
@@ -16,7 +17,7 @@ from crdtmesh.sdk.actors.evolution import UpcastFailed, migrated, upcasters_of
 from crdtmesh.sdk.actors.record_matching import Unplaceable
 from crdtmesh.sdk.actors.records import records_in
 from crdtmesh.sdk.actors.round_trip import check_round_trip
-from crdtmesh.sdk.actors.type_hints import is_typed_dict
+from crdtmesh.sdk.actors.type_hints import classes_within, is_typed_dict
 from crdtmesh.sdk.actors.unknown_fields import (
     UnknownFields,
     UnknownJsonFields,
@@ -107,6 +108,10 @@ class OpaqueType:
         self.annotation = annotation
         self._is_event = is_event
         self._upcasters = () if is_event else upcasters_of(kind)
+        if not (is_event or self._upcasters):
+            for inner in filter(upcasters_of, classes_within(annotation)):
+                advice = f"declare @evolves(upcast=...) on {kind.__name__}"
+                warnings.warn(f"state: the upcaster of the nested {inner.__name__} is not run; {advice}", stacklevel=5)
         self.name: str = kind.DESCRIPTOR.full_name if is_message else kind.__name__
         type_url = f"type.googleapis.com/{self.name}" if is_message else payloads.JSON_TYPE_URL
         self._type_url = versioned_url(type_url, len(self._upcasters))

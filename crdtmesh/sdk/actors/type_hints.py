@@ -78,3 +78,17 @@ def known_keys(kind: Any) -> frozenset[str]:
         for alias in getattr(field.validation_alias, "choices", [field.validation_alias]):
             keys.add(getattr(alias, "path", [alias])[0])
     return frozenset(key for key in keys if isinstance(key, str))
+
+
+def classes_within(annotation: Any) -> list[type]:
+    """Returns the classes that an annotation and the fields of its records name, at any depth."""
+    found: list[type] = []
+    pending = [annotation]
+    while pending:
+        kind = bare(pending.pop())
+        pending += typing.get_args(kind)
+        if isinstance(kind, type) and kind not in found:
+            found.append(kind)
+            if is_typed_dict(kind) or sent_fields(kind):
+                pending += field_types(kind).values()
+    return found

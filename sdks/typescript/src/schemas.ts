@@ -3,7 +3,10 @@ import { create, toBinary } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
 import { type ActionSchema, ActionSchemaSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
-/** The argument and result of an action. Calls are not validated against these schemas. */
+/**
+ * The argument and result of an action. Calls are not validated against these schemas, but queued work with a field
+ * that `additionalProperties: false` excludes waits for another release.
+ */
 export interface ActionTypes {
   /** JSON Schema of the argument; `null` for none. By default, it is inferred from the handler's source. */
   argument?: object | null

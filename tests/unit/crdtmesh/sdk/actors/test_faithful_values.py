@@ -1,0 +1,130 @@
+"""Arguments, results, events and states arrive as they were sent, or are refused."""
+
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import TypedDict
+
+import pytest
+from pydantic import BaseModel, PositiveInt
+
+from crdtmesh.sdk import System, action, applies
+from crdtmesh.sdk.actors.binding import ArgumentUnreadable, BindingError, Signature
+from crdtmesh.sdk.actors.call_options import answer_as
+from crdtmesh.testing import ActorTestKit
+from crdtmesh.wire.payloads import PayloadError, decode, encode
+from tests.unit.crdtmesh.sdk.state_turns import after_turns
+
+
+class Item(BaseModel):
+    name: str = ""
+    cents: int = 0
+
+
+class Voucher(Item):
+    code: str = ""
+
+
+class Cart(BaseModel):
+    items: list[Item] = []
+
+
+class Gift(Item): ...
+
+
+class Parcel(BaseModel):
+    content: Item | Gift
+
+
+@dataclass
+class Deposit:
+    cents: PositiveInt
+
+
+@dataclass
+class Withdrawal:
+    cents: PositiveInt
+
+
+def received(annotation, value, *, is_queued=False):
+    def handler(self, ctx, argument: annotation): ...
+
+    return Signature.of(handler, "a").read(*encode(value), is_queued=is_queued)[0]
+
+
+@pytest.mark.parametrize("annotation", [list[Item | Voucher], list[Voucher | Item], list[Item] | list[Voucher]])
+@pytest.mark.parametrize("value", [Item(), Voucher()])
+def test_union_member_arrives_as_its_own_class(annotation, value):
+    assert [value] == received(annotation, [value])
+
+
+def test_unset_fields_stay_unset_for_python_and_have_defaults_for_others():
+    cart = Cart(items=[Item(name="x" * 200)])
+    assert {"name"} == received(Cart, cart).items[0].model_fields_set
+    assert cart.model_dump() == decode(*encode(cart))
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "message", "may_wait"),
+    [
+        (PositiveInt | None, -5, "greater than 0", False),
+        (list[Deposit], [Deposit(-5)], "Deposit.cents: .*greater than 0", False),
+        (Deposit | Withdrawal, Withdrawal(5), "fits both", False),
+        (Parcel, Parcel(content=Gift()), "same fields as Item", True),
+        (Cart, Cart(items=[Voucher(code="X7")]), "got a subclass", True),
+        (Cart, {"items": [1] * 20_000}, r"Cart\.items\.0: [^;]*$", True),
+    ],
+)
+def test_argument_that_would_change_or_is_invalid_is_refused(annotation, value, message, may_wait):
+    with pytest.raises(BindingError, match=message) as raised:
+        received(annotation, value)
+    assert may_wait == isinstance(raised.value, ArgumentUnreadable)
+
+
+def test_model_drops_an_unknown_field_of_queued_work_only_if_it_says_so():
+    class Lenient(BaseModel, extra="ignore"): ...
+
+    sent = {"items": [{"color": "red"}]}
+    assert Cart(items=[Item()]) == received(Cart, sent)
+    assert Lenient() == received(Lenient, sent, is_queued=True)
+    with pytest.raises(ArgumentUnreadable, match=r"Cart\.items\[0\] has no field 'color'"):
+        received(Cart, sent, is_queued=True)
+
+
+@pytest.mark.parametrize(
+    ("state", "message"), [(Cart(items=[Voucher()]), "Voucher would be read back"), ({1: 1, "1": 2}, "two keys")]
+)
+def test_state_that_would_lose_data_is_refused(state, message):
+    with pytest.raises(PayloadError, match=message):
+        after_turns(type(state), encode({}), lambda _: state)
+
+
+def test_result_is_returned_although_it_has_other_fields():
+    class Receipt(TypedDict):
+        total: Decimal
+        coupon: str
+        number: int
+
+    assert {"total": Decimal(5), "coupon": None} == answer_as(*encode({"total": "5", "coupon": None}), Receipt, "a")
+    assert Deposit(5) == answer_as(*encode({"cents": 5, "note": ""}), Deposit, "a")
+
+
+async def test_event_sourced_state_may_have_a_set_and_events_keep_their_unset_fields():
+    class Seen(BaseModel):
+        names: set[str] = set()
+
+    system = System("shop")
+
+    @system.actor("shelf", state=Seen, history="1d")
+    class Shelf:
+        @action
+        def put(self, ctx, item: Item) -> int:
+            ctx.emit(item)
+            return len(ctx.state.names)
+
+        @applies
+        def item_put(self, state: Seen, event: Item) -> None:
+            state.names.update(event.model_dump(exclude_unset=True).values())
+
+    shelf = ActorTestKit(system).actor(Shelf, "shelf")
+    for count in range(1, 80):
+        assert count == await shelf.put(Item(name=f"item-{count}"))
