@@ -4,6 +4,8 @@ CrdtError
 ├── UnknownType            no data type has this name; the message suggests the closest name
 ├── InvalidOperation       the type has no such operation, or the arguments are wrong
 │   ├── InsufficientRights a bounded counter's replica has too few rights; the message names a replica that has some
+│   │   ├── SoldOut            the whole count is too low
+│   │   └── RightsUnreachable  the count is high enough, but the node could not fetch the rights
 │   └── InvalidValue       a value that the mesh can't hold: NaN, a set, an integer beyond 64 bits, too deep, too large
 ├── DataTypeMismatch       a state was joined with a state of another type, or with something that is not a state
 ├── CodecError             the bytes are not a valid encoding of the expected item
@@ -30,6 +32,14 @@ class InvalidOperation(CrdtError):
 
 class InsufficientRights(InvalidOperation):
     """This replica has too few rights in a bounded counter. It needs a transfer, or must reclaim stranded rights."""
+
+
+class SoldOut(InsufficientRights):
+    """The whole count of a bounded counter is too low, as far as this replica knows."""
+
+
+class RightsUnreachable(InsufficientRights):
+    """The count of a bounded counter is high enough, but the rest is at a node that cannot be reached."""
 
 
 class InvalidValue(InvalidOperation):

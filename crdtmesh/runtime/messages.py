@@ -89,7 +89,10 @@ The topic is sent in the call's type URL field. If the command is about spawned 
 payload lists each subscription as [system, name, parent, topic].
 """
 
-COMMANDS: Final = frozenset({SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
+RIGHTS: Final = "\x1frights"
+"""Requests rights of a bounded counter (`messaging.rights_exchange`)."""
+
+COMMANDS: Final = frozenset({RIGHTS, SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
 """Commands between nodes (`node_commands`). The names are not printable, so they cannot collide with actions."""
 
 

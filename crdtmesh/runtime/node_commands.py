@@ -22,6 +22,7 @@ from crdtmesh.runtime.messages import (
     CONFLICT,
     MESSAGE,
     RESTORE,
+    RIGHTS,
     STATE_CHANGED,
     STATE_UNCHANGED,
     STOP,
@@ -30,6 +31,7 @@ from crdtmesh.runtime.messages import (
     CallFailure,
 )
 from crdtmesh.runtime.messaging.publishing import Publishing
+from crdtmesh.runtime.messaging.rights_exchange import RightsExchange
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.conflicts import Conflicts
 from crdtmesh.runtime.registry.instances import Instances
@@ -61,6 +63,7 @@ class Commands:
         conflicts: Conflicts,
         calls: CallCommands,
         publishing: Publishing,
+        rights: RightsExchange,
     ) -> None:
         self._workflows = workflows
         self._routes = routes
@@ -77,6 +80,7 @@ class Commands:
             CALLS: calls.asked,
             SUBSCRIBED: publishing.confirm,
             CONFIRM: self._confirm_here,
+            RIGHTS: rights.serve,
         }
 
     def take(self, turn: Turn, now_ns: int) -> None:

@@ -7,6 +7,7 @@ passes unchanged through older nodes that do not know the format. The API server
 import json
 from typing import Final
 
+from crdtmesh.crdts.errors import InsufficientRights, RightsUnreachable, SoldOut
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 
@@ -28,6 +29,14 @@ _FINAL: Final = "\x1e"
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 """The machine-readable error for an update that exceeds this node's share (its *rights*) of a bounded counter."""
+
+
+def rights_refusal(error: InsufficientRights) -> str:
+    """Returns the machine-readable form of an error of a bounded counter. Its value `cause` names the subclass."""
+    if not isinstance(error, SoldOut | RightsUnreachable):
+        return INSUFFICIENT_RIGHTS
+    cause = "sold_out" if isinstance(error, SoldOut) else "unreachable"
+    return json.dumps({"reason": _NO_RIGHTS, "values": {"cause": cause}})
 
 
 def with_refusal(message: str, refusal: str) -> str:

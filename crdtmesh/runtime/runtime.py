@@ -38,6 +38,7 @@ from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import CallTuple
 from crdtmesh.runtime.routing.peer_codec import Calls, Malformed, decode
 from crdtmesh.runtime.routing.peers import reply_messages
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, RECORD_TYPE
 from crdtmesh.runtime.turns.open_calls import OpenCall, open_calls
 from crdtmesh.runtime.turns.results import Cause, cause_of
 from crdtmesh.runtime.turns.state_access import StateEncoder
@@ -96,6 +97,7 @@ class Runtime:
         self._relay = parts.relay
         self._outbox = parts.outbox
         self._commands = parts.commands
+        self._rights = parts.rights
         self.dead_letters, self.crons = parts.scheduler.dead_letters, parts.scheduler.crons
         self.calls = parts.calls
         self.projections, self.views = parts.scheduler.projections, parts.views
@@ -403,6 +405,7 @@ class Runtime:
         """Records that the link to a peer is up."""
         self._routes.up(peer)
         self.publishing.peer_up()
+        self._rights.peer_up(peer)
 
     def peer_down(self, peer: str) -> None:
         """Handles the loss of a link. Calls already sent to the peer fail with `peer_lost`; others are routed again.
@@ -462,6 +465,8 @@ class Runtime:
     def state_changed(self, key: EntryKey, touched: Touched, version: int) -> None:
         """Handles the replica's `Changed` event, for local and remote changes. Call it before any other input."""
         is_of_mesh, is_companion = key.system == MESH_SYSTEM, SEPARATOR in key.key
+        if key.type_name == COUNTER_TYPE or (is_of_mesh and key.type_name == RECORD_TYPE):
+            self._rights.changed(key)
         if is_of_mesh and self.jobs.changed(key):
             self._scheduler.companion_changed(key, touched)  # the scheduler lists jobs and their dead letters too
             return
@@ -588,6 +593,7 @@ class Runtime:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
         self._router.is_draining = True
         self.jobs.drain()
+        self._rights.stop()
 
     @property
     def is_drained(self) -> bool:

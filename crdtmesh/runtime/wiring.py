@@ -15,6 +15,8 @@ from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.publishing import Publishing
+from crdtmesh.runtime.messaging.rights_exchange import RightsExchange
+from crdtmesh.runtime.messaging.rights_fetcher import RightsFetcher
 from crdtmesh.runtime.messaging.subscribers import Subscribers
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.node_commands import Commands
@@ -154,6 +156,8 @@ class Parts:
         )
         self.type_rules = TypeRules(kernel.options.type_rules)
         self.conflicts = Conflicts(kernel, self.instances)
+        exchange = RightsExchange(kernel, self.replies, self.turns, self.workflows, self.routes.reachable)
+        self.rights = RightsFetcher(kernel, self.replies, self.turns.results.rights, exchange, self.publishing.apply)
         self.commands = Commands(
             workflows=self.workflows,
             routes=self.routes,
@@ -165,6 +169,7 @@ class Parts:
             conflicts=self.conflicts,
             calls=self.calls,
             publishing=self.publishing,
+            rights=exchange,
         )
         kernel.callbacks.update(
             {
@@ -191,6 +196,7 @@ class Parts:
                 TimedTask.SCHEDULE: (self.scheduler.tick, self.scheduler.next_ns),
                 TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
                 TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
+                TimedTask.RIGHTS: (self.rights.tick, self.rights.next_ns),
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
             },
         )

@@ -10,6 +10,8 @@
         │                      one class for each error code of the protocol
         ├── Refused            a HandlerError that the action raised on purpose; see `reason` and `values`
         │   └── InsufficientRights   also an InvalidOperation: a bounded counter can't be lowered that far
+        │       ├── SoldOut            the whole count is too low
+        │       └── RightsUnreachable  the rest is at a node that cannot be reached
         ├── NotConnected       none of the addresses could be reached in time; the call was never sent
         │   └── NotTrusted     needs a fix: a TLS file is unusable, or the two sides do not trust each other
         └── ConnectionLost     the stream broke with the call in flight
@@ -51,7 +53,9 @@ __all__ = [
     "PeerLost",
     "Refused",
     "RegistrationRefused",
+    "RightsUnreachable",
     "SdkError",
+    "SoldOut",
     "StorageFailed",
     "Undone",
     "UnknownAction",
@@ -224,6 +228,14 @@ class InsufficientRights(Refused, InvalidOperation, crdt_errors.InsufficientRigh
     code = "invalid_operation"
 
 
+class SoldOut(InsufficientRights, crdt_errors.SoldOut):  # type: ignore[misc]
+    """The whole count of a bounded counter is too low, as far as the node knows."""
+
+
+class RightsUnreachable(InsufficientRights, crdt_errors.RightsUnreachable):  # type: ignore[misc]
+    """The count of a bounded counter is high enough, but the rest is at a node that cannot be reached."""
+
+
 class NodeDraining(CallError):
     """The node is shutting down; another node may accept the call."""
 
@@ -282,6 +294,7 @@ _CLASSES: Final[dict[str, type[CallError]]] = {
     )
 }  # fmt: skip
 
+_RIGHTS_CLASSES: Final[dict[str, type[InsufficientRights]]] = {"sold_out": SoldOut, "unreachable": RightsUnreachable}
 
 _REFUSAL_CHARS_MAX: Final = 1_024
 """Limit on the JSON of a `Refused` error's reason and values. A node forwards nothing longer."""
@@ -322,6 +335,9 @@ def error_for(code: str, message: str, outcome: Outcome, refusal: str = "") -> C
         outcome: whether the call may have taken effect, as the node says.
         refusal: reason and values of a refusal, as JSON; empty for other failures.
     """
+    if refusal and code == InsufficientRights.code:
+        cause = str(json.loads(refusal)["values"].get("cause"))
+        return _RIGHTS_CLASSES.get(cause, InsufficientRights)._received(message, outcome, refusal)
     if refusal:
-        return (InsufficientRights if code == InsufficientRights.code else Refused)._received(message, outcome, refusal)
+        return Refused._received(message, outcome, refusal)
     return _CLASSES.get(code, CallError)(message, outcome=outcome)

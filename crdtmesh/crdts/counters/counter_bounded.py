@@ -47,7 +47,7 @@ from crdtmesh.crdts.core.dot_funs import DotFunType, own_dots, slots, written
 from crdtmesh.crdts.core.dots import DOT_BITS, REPLICA_ID_BYTES, Dot
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperation, shorten
+from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperation, SoldOut, shorten
 
 Transfers = tuple[tuple[bytes, int], ...]
 Sums = tuple[bytes, int, int, Transfers]
@@ -100,15 +100,16 @@ class BoundedCounter(DotFunType[Sums]):
     node that is the only voter cannot check this, so two copies of its directory that run separately both get the
     rights.
 
-    **Too few rights.** When a `decrement` is rejected, the node asks its peers for rights, and each peer transfers half
-    of its own. Retry after a moment.
+    **Too few rights.** A node fetches the rights that a `decrement` lacks from its peers, and keeps a share of each
+    counter that it has updated. The error is `SoldOut` if the whole count is too low, and `RightsUnreachable` if the
+    rest is at a node that cannot be reached. Both are subclasses of `InsufficientRights`.
 
     **A node that never comes back** leaves its rights stranded: they count in the value, and nobody can spend them
     until you reclaim them. `InsufficientRights` names the command:
 
     ```console
     $ crdtmesh state update shop/stock decrement 1
-    error: BoundedCounter.decrement of 1 expected as many rights at this replica, it has 0; f781dc49... holds 10; ...
+    error: 'stock' has a count of 10, but this node cannot get 1 of it: f781dc49... holds 10 and cannot be reached; ...
     $ crdtmesh state update shop/stock reclaim '"f781dc496cfbd7b97cdc97a313b98f3d"'
     $ crdtmesh state update shop/stock decrement 1
     ```
@@ -186,16 +187,17 @@ class BoundedCounter(DotFunType[Sums]):
         if own >= amount:
             return
         _require_present(_Claims(slots(store).values()), own_id)
-        richest = max(rights, key=lambda replica_id: (rights[replica_id], replica_id), default=None)
-        if richest is None or rights[richest] <= 0:
-            advice = "nobody known here holds any; increment first"
-        else:
-            advice = (
-                f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
-                "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
-                "that node is gone permanently: "
-                f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
+        if (count := own + sum(rights.values())) < amount:
+            raise SoldOut(
+                f"{self.name}.{operation.name} of {amount} exceeds the count of {max(0, count)}; increment first"
             )
+        richest = max(rights, key=lambda replica_id: (rights[replica_id], replica_id))
+        advice = (
+            f"{richest.hex()} holds {rights[richest]}; have it transfer some to {own_id.hex()}. Nodes do so by "
+            "themselves, and take back what their own earlier runs held once a majority answers: try again. If "
+            "that node is gone permanently: "
+            f"crdtmesh state update SYSTEM/KEY reclaim '\"{richest.hex()}\"'"
+        )
         raise InsufficientRights(
             f"{self.name}.{operation.name} of {amount} expected as many rights at this replica, it has {own}; {advice}"
         )

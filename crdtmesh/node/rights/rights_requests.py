@@ -1,4 +1,4 @@
-"""Requests for bounded-counter rights: a node that lacks rights for an update asks the other nodes for some.
+"""Requests for bounded-counter rights in a mesh with nodes of 0.2.0, which lack `runtime.messaging.rights_exchange`.
 
 The request is a replicated entry of `_mesh`, so it needs no direct link. Each node that holds rights of the counter
 transfers half of them, rounded up. For example, n0 holds all rights to a stock of 10. `decrement 1` at n1 is rejected,
@@ -50,6 +50,8 @@ class RightsRequests:
     def ask(self, key: EntryKey) -> None:
         """Requests rights for a counter whose update was rejected for lack of them, at most once per `PAUSE_S`."""
         self._own.want()
+        if self._engine.runtime.gate.is_open:
+            return
         now_s = time.monotonic()
         if now_s - self._asked.get(key, -PAUSE_S) < PAUSE_S:
             return

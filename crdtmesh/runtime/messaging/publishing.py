@@ -293,7 +293,7 @@ class Publishing:
         if self._held or not self._kernel.lease.is_current or self._kernel.now_ns < self._links_until_ns:
             answers = [each for each in answers if not self._holds(host, each, has_to_wait=self.has_to_wait(each[3]))]
             failures = [each for each in failures if not self._holds(host, each, has_to_wait=False)]
-        self._apply(host, answers, failures)
+        self.apply(host, answers, failures)
 
     def has_to_wait(self, did: Operations) -> bool:
         """Returns whether a turn publishes a durable message whose subscribers this node may not know yet."""
@@ -312,7 +312,8 @@ class Publishing:
         self._kernel.timers.arm_by(TimedTask.PUBLISH, self._kernel.now_ns + _RECHECK_NS)
         return True
 
-    def _apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+    def apply(self, host: Host, answers: Iterable[Answer], failures: Iterable[Failure]) -> None:
+        """Applies a host's responses without waiting for subscribers, and starts the turns that they held up."""
         now_ns, turns = self._kernel.now_ns, self._turns
         self._responses.answered(host, answers, now_ns=now_ns)
         if failures:
@@ -333,9 +334,9 @@ class Publishing:
             for activation, answers in held.items():
                 for answer in answers:
                     if len(answer) == 4:
-                        self._apply(activation.host, [answer], ())
+                        self.apply(activation.host, [answer], ())
                     else:
-                        self._apply(activation.host, (), [answer])
+                        self.apply(activation.host, (), [answer])
 
     def next_ns(self) -> int | None:
         """Returns when `tick` should retry the waiting requests and delayed turn results; None if there are none."""

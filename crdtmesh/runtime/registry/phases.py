@@ -109,6 +109,8 @@ class TimedTask(enum.IntEnum):
     """Publishes the durable messages that were held back until this node had learned the subscriptions."""
     REPEAT = enum.auto()
     """Repeats under a ballot the writes that reached a linearizable register without one (`routing.reproposals`)."""
+    RIGHTS = enum.auto()
+    """Fetches rights of bounded counters, and resumes the decrements that wait for them."""
 
 
 TRANSITIONS: Final = MappingProxyType(

@@ -18,6 +18,7 @@ from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -49,6 +50,7 @@ class Responses:
         self._replies = replies
         self._turns = turns
         self._results = turns.results
+        self._rights = turns.results.rights
         self._state_access = turns.state_access
         self.answers_unasked = 0
 
@@ -57,12 +59,12 @@ class Responses:
         live, replies = self._live, self._replies
         for number, type_url, payload, changes in answers:
             turn, operations = live.get(number), changes
-            if turn is None or turn.phase is not TurnPhase.DISPATCHED:
+            activation = turn.activation if turn is not None and turn.phase is TurnPhase.DISPATCHED else None
+            if turn is None or activation is None or activation.host is not host:
                 self.answers_unasked += 1
                 continue
-            activation = turn.activation
-            if activation is None or activation.host is not host:
-                self.answers_unasked += 1
+            is_counter = activation.key is not None and activation.key.type_name == COUNTER_TYPE
+            if is_counter and self._rights.holds_result(activation, turn, (number, type_url, payload, changes)):
                 continue
             is_preempted = activation.is_preempted
             # If the majority's confirmation has expired, the result waits until the state is reloaded. It also waits if
@@ -129,6 +131,9 @@ class Responses:
                 or activation.host is not host
             ):
                 self.answers_unasked += 1
+                continue
+            if activation in self._rights.held:
+                self._rights.held[activation].failures.append((number, text, code))
                 continue
             message = text[:HANDLER_MESSAGE_CHARS_MAX]
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS

@@ -17,11 +17,12 @@ from crdtmesh.runtime.definition import RESOLVE_ACTION, StateKind
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import StateConflict
 from crdtmesh.runtime.messages import CallExtra, Operations, TurnEffects
-from crdtmesh.runtime.refusals import INSUFFICIENT_RIGHTS, with_refusal
+from crdtmesh.runtime.refusals import rights_refusal, with_refusal
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Caller, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
@@ -40,6 +41,7 @@ from crdtmesh.runtime.turns.history_writes import (
 from crdtmesh.runtime.turns.host_copies import is_foreseen
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.rights_waits import RightsWaits
 from crdtmesh.runtime.turns.superseded_states import save_superseded
 from crdtmesh.runtime.turns.task_pins import TaskPins
 from crdtmesh.runtime.workflow import Workflow
@@ -81,11 +83,13 @@ class Results:
     Attributes:
         outbox: builds the outbox calls of turns.
         pins: keeps opaque states from applying a durable task twice.
+        rights: holds back the decrements of bounded counters whose rights are at other nodes.
     """
 
     def __init__(self, kernel: Kernel, replies: Replies, outbox: OutboxCalls) -> None:
         self.outbox = outbox
         self.pins = TaskPins(kernel)
+        self.rights = RightsWaits(kernel)
         self._kernel = kernel
         self._replica = kernel.replica
         self._replies = replies
@@ -145,6 +149,8 @@ class Results:
             turn.has_written = True
             turn.run = result.event
             activation.account_own(result.entry.version)
+        if key.type_name == COUNTER_TYPE and operations:
+            self.rights.record_use(key, operations)
         if not is_foreseen(key.type_name, operations):
             activation.forget_copy()
         return True
@@ -395,5 +401,5 @@ def refusal(error: CrdtError | ReplicationError) -> tuple[ErrorCode, str]:
         return ErrorCode.STORAGE_FAILED, str(error)
     message = str(error)
     return ErrorCode.INVALID_OPERATION, (
-        with_refusal(message, INSUFFICIENT_RIGHTS) if isinstance(error, InsufficientRights) else message
+        with_refusal(message, rights_refusal(error)) if isinstance(error, InsufficientRights) else message
     )

@@ -22,6 +22,7 @@ from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
 from crdtmesh.runtime.state.linearizable_registers import ballot_in, live_lineage
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
@@ -206,15 +207,12 @@ class StateAccess:
             self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
             return
         except (CrdtError, ReplicationError) as error:
-            awaited = self._kernel.awaited_rights
-            if isinstance(error, InsufficientRights) and any(each in awaited for each, _ in update.parts):
-                self._kernel.delegate(Need.RIGHTS, turn, now_ns)
-                return
-            code, message = refusal(error)
-            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+            self._refuse_or_wait(turn, update, error, now_ns)
             return
         finally:
             self._replica.recent.cause = None
+        if key.type_name == COUNTER_TYPE or update.others:
+            self._record_counters(update)
         entry, type_url = result.entry, STATE_UNCHANGED
         if result.event is not None:
             type_url, turn.run, turn.has_written = STATE_CHANGED, result.event, True
@@ -225,6 +223,22 @@ class StateAccess:
         payload = self._encode_state(key.type_name, entry.value()) if update.wants_value else b""
         level = update.level or (activation.write_level if activation is not None else None)
         self._hold(turn, key, level, type_url, payload, now_ns=now_ns)
+
+    def _refuse_or_wait(self, turn: Turn, update: Update, error: CrdtError | ReplicationError, now_ns: int) -> None:
+        """Fails an update that the replica refused, unless it lacks rights that this node can reclaim or fetch."""
+        if isinstance(error, InsufficientRights):
+            if any(each in self._kernel.awaited_rights for each, _ in update.parts):
+                self._kernel.delegate(Need.RIGHTS, turn, now_ns)
+                return
+            if self._results.rights.holds_update(turn, update):
+                return
+        code, message = refusal(error)
+        self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+
+    def _record_counters(self, update: Update) -> None:
+        for key, operations in update.parts:
+            if key.type_name == COUNTER_TYPE:
+                self._results.rights.record_use(key, operations)
 
     def has_done(self, activation: Activation, turn: Turn, *, now_ns: int, wall_ms: int) -> bool:
         """Deduplicates a turn by its operation id. Returns True if the turn was ended and must not be dispatched.

@@ -8,7 +8,7 @@ from typing import ClassVar, cast
 from crdtmesh.crdts.core.values import INTEGER_MAX, INTEGER_MIN, PlainValue
 from crdtmesh.crdts.counters.counter_bounded import SUM_MAX
 from crdtmesh.crdts.errors import shorten
-from crdtmesh.sdk.errors import InsufficientRights, invalid_operation
+from crdtmesh.sdk.errors import SoldOut, invalid_operation
 from crdtmesh.sdk.live.base import FixedDict
 from crdtmesh.sdk.live.snapshot import Snapshot
 
@@ -123,7 +123,8 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
     """A counter that never goes below zero.
 
     A node may subtract only amounts that it added or that were transferred to it; `rights` lists each node's share. If
-    a handler subtracts more, the node rejects the turn when it ends, and nothing is changed.
+    a handler subtracts more, the node fetches the rights from its peers when the turn ends. If it cannot, the caller
+    gets `RightsUnreachable`, and nothing is changed.
     """
 
     __slots__ = ()
@@ -160,7 +161,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
 
         Raises:
             InvalidOperation: as `increment` does.
-            InsufficientRights: the amount exceeds the count; nothing was changed.
+            SoldOut: the amount exceeds the count; nothing was changed.
         """
         _check("decrement", amount, "increment")
         if amount > self._value[0]:
@@ -174,7 +175,7 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
 
         Raises:
             InvalidOperation: as `increment` does.
-            InsufficientRights: the amount exceeds the count; nothing was changed.
+            SoldOut: the amount exceeds the count; nothing was changed.
         """
         _check("transfer", amount, "transfer from the other")
         if amount > self._value[0]:
@@ -205,8 +206,10 @@ class BoundedCounter(Snapshot[tuple[int, Mapping[str, int]]]):
         return self._value[0] != 0
 
 
-def _too_much(name: str, count: int, amount: int) -> InsufficientRights:
-    return InsufficientRights("insufficient_rights", f"{name}: expected at most the count of {count}, got {amount}")
+def _too_much(name: str, count: int, amount: int) -> SoldOut:
+    return SoldOut(
+        "insufficient_rights", f"{name}: expected at most the count of {count}, got {amount}", cause="sold_out"
+    )
 
 
 def _check(name: str, amount: int, opposite: str) -> None:

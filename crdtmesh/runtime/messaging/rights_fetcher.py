@@ -1,0 +1,236 @@
+"""Fetches rights of bounded counters from peers: at once for waiting decrements, and in the background for a share.
+
+A node only ever asks for itself, so rights never go to a node that was not running a moment ago. It checks its share
+when the counter changes or a link comes up, so an idle mesh does nothing. `counter_shares` decides the amounts.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from itertools import islice
+from typing import Final, NamedTuple
+
+from crdtmesh.common.entry_keys import key_text
+from crdtmesh.crdts.errors import RightsUnreachable
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.errors import Outcome
+from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
+from crdtmesh.runtime.registry.kernel import Kernel, Need
+from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
+from crdtmesh.runtime.registry.records import Host, Turn
+from crdtmesh.runtime.state.counter_shares import (
+    COUNTER_TYPE,
+    ShareRecord,
+    counter_of,
+    plan_request,
+    recorded_counters,
+    rights_in,
+)
+from crdtmesh.runtime.turns.replies import Replies
+from crdtmesh.runtime.turns.results import refusal
+from crdtmesh.runtime.turns.rights_waits import WAIT_NS_MAX, Answer, Failure, RightsWaits, Wait
+from gossip.timers import NEVER_NS
+
+# Shares are checked at this interval while there are changed counters, so that one check covers many sales.
+_CHECK_NS: Final = 100_000_000
+
+# Counters in one check, which takes about 10 ms. It also limits the background requests in flight.
+_CHECKED_MAX: Final = 128
+
+# How long after a response its transfer may take to arrive, before the request is repeated.
+_ARRIVAL_NS: Final = 500_000_000
+
+
+class _Request(NamedTuple):
+    """The latest request for a counter. `held` is what the replica `giver` held when it was sent."""
+
+    giver: bytes
+    held: int
+    until_ns: int = NEVER_NS
+
+
+class RightsFetcher:
+    """Requests the rights that this node lacks, and ends the waits for them.
+
+    Args:
+        respond: applies a host's responses.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        replies: Replies,
+        waits: RightsWaits,
+        exchange: RightsExchange,
+        respond: Callable[[Host, Iterable[Answer], Iterable[Failure]], None],
+    ) -> None:
+        self._kernel = kernel
+        self._replica = kernel.replica
+        self._node = kernel.placement.node
+        self._replies = replies
+        self._waits = waits
+        self._exchange = exchange
+        self._respond = respond
+        self._requests: dict[EntryKey, _Request] = {}
+        self._unchecked: dict[EntryKey, None] = {}
+        self._check_ns = 0
+        self._started_ns = kernel.now_ns
+        self._is_stopping = False
+
+    def changed(self, key: EntryKey) -> None:
+        """Handles a change of a bounded counter, or of an entry that may be a counter's record."""
+        if key.type_name == COUNTER_TYPE:
+            if key in self._waits.waiting:
+                self._kernel.timers.arm_by(TimedTask.RIGHTS, self._kernel.now_ns)
+            self._check_later(key)
+        elif (counter := counter_of(key)) is not None:
+            self._waits.registered.discard(counter)
+            self._check_later(counter)
+
+    def peer_up(self, peer: str) -> None:
+        """Checks all shares again, because the new peer may hold rights."""
+        self._exchange.forget(peer)
+        for counter in recorded_counters(self._replica):
+            self._check_later(counter)
+
+    def stop(self) -> None:
+        """Ends the background requests, and records the placed rights that this node is about to hand over."""
+        self._is_stopping = True
+        self._unchecked.clear()
+        own_id = self._replica.replica_id
+        for counter in list(recorded_counters(self._replica)):
+            record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
+            if record.is_pinned(self._node, own_id) and not record.handed_over(self._node):
+                record.pin(self._node, handed_over=rights_in(self._replica, counter).get(own_id, 0))
+
+    def _check_later(self, counter: EntryKey) -> None:
+        if self._is_stopping or not self._exchange.linked:
+            return
+        if not self._unchecked:
+            self._check_ns = self._kernel.now_ns + _CHECK_NS
+            self._kernel.timers.arm_by(TimedTask.RIGHTS, self._check_ns)
+        self._unchecked[counter] = None
+
+    def tick(self, *, now_ns: int) -> None:
+        """Ends the waits that are decided, and sends the requests that are due."""
+        self._requests = {counter: each for counter, each in self._requests.items() if now_ns < each.until_ns}
+        for counter in list(self._waits.waiting):
+            self._serve_waits(counter)
+        if now_ns < self._check_ns:
+            return
+        self._check_ns = now_ns + _CHECK_NS
+        if self._kernel.gate.is_open:
+            in_flight = sum(each.until_ns == NEVER_NS for each in self._requests.values())
+            for counter in list(islice(self._unchecked, max(0, _CHECKED_MAX - in_flight))):
+                del self._unchecked[counter]
+                if not self._check_share(counter):
+                    self._check_later(counter)
+
+    def next_ns(self) -> int | None:
+        """Returns when `tick` is due, or None if there is nothing to do."""
+        ends = [wait.until_ns for waits in self._waits.waiting.values() for wait in waits]
+        return min([self._check_ns, *ends]) if ends or self._unchecked else None
+
+    # --- waiting decrements
+
+    def _serve_waits(self, counter: EntryKey) -> None:
+        peers = self._exchange.responsive_peers()
+        own_id = self._replica.replica_id
+        rights = rights_in(self._replica, counter)
+        for wait in self._waits.waiting.pop(counter):
+            if wait.turn.phase is TurnPhase.DONE or not rights.get(own_id, 0) < wait.needed <= sum(rights.values()):
+                self._resume(wait.turn, None)
+                rights = rights_in(self._replica, counter)
+            elif self._may_get(wait, counter, rights, peers):
+                self._waits.waiting.setdefault(counter, []).append(wait)
+            else:
+                self._resume(wait.turn, _unreachable(counter, wait.needed, rights, [own_id, *peers.values()]))
+        if counter in self._waits.waiting:
+            self._request(counter, peers, sum(wait.needed for wait in self._waits.waiting[counter]))
+
+    def _may_get(self, wait: Wait, counter: EntryKey, rights: Mapping[bytes, int], peers: Mapping[str, bytes]) -> bool:
+        """Whether the rights for a waiting decrement may still arrive in time."""
+        now_ns = self._kernel.now_ns
+        if now_ns >= wait.until_ns:
+            return False
+        if len(peers) < len(self._exchange.linked):
+            return True
+        is_starting = now_ns < self._started_ns + WAIT_NS_MAX
+        if is_starting and any(
+            each != self._node and each not in peers for each in self._replica.voters(counter.system)
+        ):
+            return True
+        return wait.needed <= sum(rights.get(each, 0) for each in [self._replica.replica_id, *peers.values()])
+
+    def _resume(self, turn: Turn, error: RightsUnreachable | None) -> None:
+        """Applies a waiting update or result, or refuses it with `error`. Only cleans up if the turn has ended."""
+        activation = turn.activation
+        if activation is not None:
+            answers, failures = self._waits.held.pop(activation)
+            if error is not None:
+                answers[0] = (turn.number, "", b"", error)
+            if turn.phase is not TurnPhase.DONE:
+                self._respond(activation.host, answers, failures)
+        elif turn.phase is TurnPhase.DONE:
+            return
+        elif error is None:
+            self._kernel.delegate(Need.PLACE, turn, self._kernel.now_ns)
+        else:
+            code, message = refusal(error)
+            self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
+
+    # --- requests
+
+    def _check_share(self, counter: EntryKey) -> bool:
+        """Requests rights if this node has too small a share. Returns False if the counter must be checked again."""
+        record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
+        is_pinned = record.is_pinned(self._node, self._replica.replica_id)
+        if not (is_pinned or record.is_user(self._node)):
+            return True
+        peers = self._exchange.responsive_peers()
+        if self._exchange.is_identifying or counter in self._kernel.awaited_rights or counter in self._waits.waiting:
+            return False
+        if self._request(counter, peers, 0) or len(peers) < len(self._exchange.linked):
+            return False
+        if is_pinned:
+            is_back = rights_in(self._replica, counter).get(self._replica.replica_id, 0) > 0
+            record.pin(self._node, handed_over=0 if is_back else record.handed_over(self._node))
+        return True
+
+    def _request(self, counter: EntryKey, peers: Mapping[str, bytes], needed: int) -> bool:
+        """Sends a request for rights if one is useful. Returns whether a request for the counter is in progress."""
+        own_id = self._replica.replica_id
+        rights = rights_in(self._replica, counter)
+        last = self._requests.get(counter)
+        if last is not None and (last.until_ns == NEVER_NS or rights.get(last.giver, 0) == last.held):
+            return True
+        record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
+        held = {peer: rights.get(each, 0) for peer, each in peers.items() if rights.get(each) or record.is_user(peer)}
+        pinned = {peer for peer in held if record.is_pinned(peer, peers[peer])}
+        target = record.handed_over(self._node) if record.is_pinned(self._node, own_id) else None
+        planned = plan_request(rights.get(own_id, 0) - needed, held, pinned, target)
+        if planned is None:
+            return False
+        peer, demand = planned
+        if peer in pinned and self._exchange.is_identifying:
+            return True  # a peer that has yet to respond may have rights that nobody placed
+        self._requests[counter] = _Request(peers[peer], held[peer])
+        self._exchange.send(peer, RightsRequest(counter, own_id, demand).encode(), partial(self._answered, counter))
+        return True
+
+    def _answered(self, counter: EntryKey) -> None:
+        self._requests[counter] = self._requests[counter]._replace(until_ns=self._kernel.now_ns + _ARRIVAL_NS)
+
+
+def _unreachable(
+    counter: EntryKey, needed: int, rights: Mapping[bytes, int], reachable: list[bytes]
+) -> RightsUnreachable:
+    """Returns the error for a decrement whose rights exist, but did not arrive."""
+    problem = f"{key_text(counter.key)} has a count of {sum(rights.values())}, but this node cannot get {needed} of it"
+    absent = [(held, holder.hex()) for holder, held in rights.items() if held > 0 and holder not in reachable]
+    if not absent:
+        return RightsUnreachable(f"{problem}: its peers did not transfer the rights in time; try again")
+    held, holder = max(absent)
+    return RightsUnreachable(
+        f"{problem}: {holder} holds {held} and cannot be reached; try again later. If that node is gone permanently: "
+        f"crdtmesh state update SYSTEM/KEY reclaim '\"{holder}\"'"
+    )

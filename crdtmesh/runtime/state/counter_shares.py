@@ -1,0 +1,161 @@
+"""How the rights of a bounded counter are shared among nodes.
+
+Each counter has a record in `_mesh`. It names nodes instead of replica ids, so it outlives their restarts:
+
+    user NODE     the node has updated the counter, and keeps a share of its rights
+    placed ID     a user has transferred rights to this replica id; its node replaces the field by the next one
+    pinned NODE   the node holds placed rights. The value is the amount that it handed over when it stopped, or 0.
+
+The record only guides transfers. A stale or lost record cannot cause overselling, because the counter itself checks
+each decrement and each transfer.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
+from crdtmesh.replication.errors import ReplicationError
+from crdtmesh.replication.levels import MESH_SYSTEM
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+
+COUNTER_TYPE: Final = BOUNDED_COUNTER.name
+RECORD_TYPE: Final = "LWWMap"
+
+_PREFIX: Final = "rights-shares\x1f"
+
+
+class ShareRecord:
+    """A counter's record, as of the time at which this object was created."""
+
+    def __init__(self, replica: Replica, counter: EntryKey, wall_ms: int) -> None:
+        self._replica = replica
+        self._key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{counter.system}\x1f{counter.key}", RECORD_TYPE)
+        self._wall_ms = wall_ms
+        entry = replica.read(self._key)
+        value = None if entry is None else entry.value()
+        self._fields = dict(value) if isinstance(value, Mapping) else {}
+
+    def is_user(self, node: str) -> bool:
+        """Whether a node has updated the counter."""
+        return f"user {node}" in self._fields
+
+    def is_pinned(self, node: str, replica_id: bytes) -> bool:
+        """Whether a node holds rights that a user has placed there."""
+        return f"pinned {node}" in self._fields or f"placed {replica_id.hex()}" in self._fields
+
+    def handed_over(self, node: str) -> int:
+        """Returns the placed rights that a node handed over when it stopped, and has not got back yet."""
+        amount = self._fields.get(f"pinned {node}")
+        return amount if isinstance(amount, int) else 0
+
+    def add_user(self, node: str) -> None:
+        """Records that a node uses the counter."""
+        self._set(f"user {node}", 0)
+
+    def place(self, receiver: str) -> None:
+        """Records a user's transfer to a replica id, given in hex."""
+        self._set(f"placed {receiver}", 0)
+
+    def pin(self, node: str, *, handed_over: int) -> None:
+        """Records under this node's name that it holds placed rights."""
+        self._set(f"pinned {node}", handed_over)
+        self._remove([f"placed {self._replica.replica_id.hex()}"])
+
+    def unpin(self, node: str) -> None:
+        """Records that this node has spent its placed rights."""
+        self._remove([f"pinned {node}", f"placed {self._replica.replica_id.hex()}"])
+
+    def _set(self, field: str, value: int) -> None:
+        if self._fields.get(field) != value:
+            self._write([Operation("put", (field, value))])
+
+    def _remove(self, fields: Sequence[str]) -> None:
+        if removals := [Operation("remove", (field,)) for field in fields if field in self._fields]:
+            self._write(removals)
+
+    def _write(self, operations: Sequence[Operation]) -> None:
+        with suppress(ReplicationError):  # a node that cannot write reports that to the callers of its updates
+            self._replica.update(self._key, operations, ticket=None, wall_ms=self._wall_ms)
+
+
+def counter_of(record: EntryKey) -> EntryKey | None:
+    """Returns the counter to which a record belongs, or None if the key is not that of a record."""
+    if record.system != MESH_SYSTEM or not record.key.startswith(_PREFIX):
+        return None
+    system, _, key = record.key.removeprefix(_PREFIX).partition("\x1f")
+    return EntryKey(system, key, COUNTER_TYPE)
+
+
+def recorded_counters(replica: Replica) -> Iterator[EntryKey]:
+    """Yields the counters that have a record."""
+    for record in replica.keys(MESH_SYSTEM, _PREFIX, type_name=RECORD_TYPE):
+        if (counter := counter_of(record)) is not None:
+            yield counter
+
+
+def rights_in(replica: Replica, counter: EntryKey) -> dict[bytes, int]:
+    """Returns the rights of each replica id, as far as this node knows."""
+    entry = replica.read(counter)
+    return {} if entry is None else BOUNDED_COUNTER.rights(entry.store)
+
+
+def rights_needed(operations: Sequence[Operation]) -> int:
+    """Returns the rights that a node must hold before these increments and decrements; 0 if there is anything else."""
+    needed = spent = 0
+    for operation in operations:
+        amount = operation.arguments[0] if operation.arguments else 1
+        if operation.name not in ("increment", "decrement") or not isinstance(amount, int) or amount < 0:
+            return 0
+        spent += amount if operation.name == "decrement" else -amount
+        needed = max(needed, spent)
+    return needed
+
+
+class Demand(NamedTuple):
+    """The rights that a node requests from one peer.
+
+    Attributes:
+        needed: the amount that waiting decrements lack. The peer gives it even if nothing remains there.
+        wanted: the amount that would also give the node its share.
+        share: the amount that the peer keeps, unless it is `needed`.
+    """
+
+    needed: int
+    wanted: int
+    share: int
+
+    def granted(self, held: int, *, is_pinned: bool) -> int:
+        """Returns the amount to transfer for a peer that holds `held`."""
+        spare = 0 if is_pinned else min(self.wanted, held - self.share)
+        return max(0, min(self.needed, held), spare)
+
+
+def plan_request(
+    balance: int, peers: Mapping[str, int], pinned: Collection[str], target: int | None = None
+) -> tuple[str, Demand] | None:
+    """Returns the peer to ask for rights and the demand, or None if this node has enough or no peer can give any.
+
+    A node asks once it has less than half of an equal share, and its peer keeps a whole share. Each such transfer makes
+    the shares more equal, so transfers end when the updates do.
+
+    Args:
+        balance: this node's rights, minus those that its waiting decrements need.
+        peers: the rights of the reachable peers that use the counter or hold rights.
+        pinned: the peers that hold placed rights. They are asked last, and only for what is needed.
+        target: the balance to reach instead of an equal share.
+    """
+    if target is None:
+        movable = [held for peer, held in peers.items() if peer not in pinned]
+        share = max(0, balance + sum(movable)) // (len(movable) + 1)
+        wanted = share - balance if 2 * balance < share else 0
+    else:
+        share = 0
+        wanted = max(0, target - balance)
+    demand = Demand(max(0, -balance), wanted, share)
+    able = [peer for peer, held in peers.items() if demand.granted(held, is_pinned=peer in pinned)]
+    if not able:
+        return None
+    return max(able, key=lambda peer: (peer not in pinned, peers[peer], peer)), demand
