@@ -142,7 +142,7 @@ async def test_a_counter_in_the_middle_of_a_turn_is_taken_back_after_it() -> Non
 
 
 @pytest.mark.parametrize("operation_id", ["", "once"])
-async def test_node_without_rights_gets_some_for_its_next_attempt(operation_id: str) -> None:
+async def test_node_beside_an_older_release_gets_rights_for_its_next_attempt(operation_id: str) -> None:
     both = engines("a", "b")
     for engine in both.values():
         asks(engine, [])
@@ -150,6 +150,7 @@ async def test_node_without_rights_gets_some_for_its_next_attempt(operation_id: 
     both["a"].wake()
     await has_rights(both["b"], 0)
     decrement = Update(KEY, [Operation("decrement", (4,))], operation_id=operation_id)
+    both["b"].runtime.gate.older = ["a"]
     with pytest.raises(InsufficientRights):
         both["b"].replica.apply(decrement, wall_ms=1_000)
     both["b"].wake()
