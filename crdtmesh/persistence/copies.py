@@ -96,7 +96,7 @@ class Copy:
     def replace_pool(self, nodes: Sequence[str]) -> None:
         """Records that the copy replaces the stores of these nodes, and those of the pool that its backup came from."""
         earlier = node_names_in(self._source_files().get(POOL))
-        self._pool_files = {POOL_RESTORED: encode_node_names([*nodes, *earlier, self._source.meta.node])}
+        self._pool_files = {POOL_RESTORED: encode_node_names([*nodes, *earlier])}
 
     def _source_files(self) -> dict[str, bytes]:
         pages = (self._codec.decode("files", page) for page in self._source.snapshot.pages("files"))
