@@ -29,6 +29,9 @@ JOB_METADATA: Final = "crdtmesh.job"
 FOLD_METADATA: Final = "crdtmesh.fold"
 """The key of the sequence number up to which a host must fold an actor's events before they are truncated."""
 
+REBUILD_ACTION: Final = "crdtmesh.rebuild"
+"""The action by which a host computes an actor's state again from its events. The history records the call."""
+
 UPCAST_ACTION: Final = "crdtmesh.upcast"
 """The action by which a host converts stored events to their present classes: a `HistoryResponse` in and out."""
 

@@ -225,7 +225,12 @@ class Node:
     @property
     def is_ready(self) -> bool:
         """Whether the node is ready for calls."""
-        return self._state() == "ready"
+        return self._state() == "ready" and not self._actors.problem
+
+    @property
+    def actors_problem(self) -> str:
+        """Why the node's own actors are not running; empty if they are, or if it has none."""
+        return self._actors.problem
 
     @property
     def store_problem(self) -> str:
@@ -264,6 +269,7 @@ class Node:
             lags=self._membership.lags(),
             systems=await views.system_views(self._engine.replica, digests=digests),
             warnings=[
+                *filter(None, [self._actors.problem]),
                 *self._noted.shown(),
                 *self._storage.warnings(),
                 *views.expected_nodes_warnings(majority),
@@ -371,7 +377,7 @@ class Node:
         await self._start_links()
         self._endpoints = Endpoints(config, self._engine, self._security, self._closing)
         await self._endpoints.start_grpc(self._whole, self._announcer)
-        await self._actors.tried(is_stopping=self._stop_requested.is_set)
+        await self._actors.tried(is_stopping=self._stop_requested.is_set, has_peers=self._has_other_voters)
         await self._start_membership()
         await self._start_security()
         self.metrics = Metrics(node=config.name, version=__version__, gauges=self._gauges, counts=self._counts)
@@ -544,6 +550,9 @@ class Node:
         self.failure = reason
         self.request_stop()
 
+    def _has_other_voters(self) -> bool:
+        return any(name != self.name for name in self._engine.replica.voter_list().voters)
+
     def _host_refused(self) -> None:
         self.failure = self._actors.refusal
         self.request_stop()
@@ -583,6 +592,7 @@ class Node:
             watches=engine.watches.readers,
             lags=[(lag.events, lag.ms / 1000) for lag in self._membership.lags()],
             is_ready=self.is_ready,
+            is_application_down=bool(self._actors.problem),
             stall_worst_s=self._stalls.worst_s,
             certificate_ends_s=self._security.expires_s,
             voters=views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable()),

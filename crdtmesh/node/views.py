@@ -16,6 +16,7 @@ from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.node.warnings.table import Condition
+from crdtmesh.node.work import WARNINGS_MAX
 from crdtmesh.observability.descriptors import descriptors
 from crdtmesh.observability.memory import MemoryWatch
 from crdtmesh.observability.metrics import VoterGauges
@@ -152,6 +153,8 @@ def warnings_of(
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
+    for report in engine.woken().unreadable_work()[:WARNINGS_MAX]:
+        yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
     for name, trouble in manager.troubles().items():

@@ -67,6 +67,7 @@ class Gauges(NamedTuple):
         room_bytes: free space on the store's disk; None if that is unknown.
         nodes: number of this mesh's nodes, by state. Unlike `members`, it excludes Serf agents.
         work: the durable work of the whole mesh.
+        is_application_down: the actors of `--actors` were refused, or are not running.
     """
 
     members: Mapping[str, int]
@@ -83,6 +84,7 @@ class Gauges(NamedTuple):
     room_bytes: int | None = None
     nodes: Mapping[str, int] = MappingProxyType({})
     work: Work = Work()
+    is_application_down: bool = False
 
 
 class Counts(NamedTuple):
@@ -271,6 +273,11 @@ def _gauge_families(gauges: Gauges) -> Iterator[Metric]:
         "crdtmesh_voter_list", "Configuration id: equal on nodes with the same voter list.", gauges.voters.label
     )
     yield GaugeMetricFamily("crdtmesh_node_ready", "1 while the node is ready for calls.", int(gauges.is_ready))
+    yield GaugeMetricFamily(
+        "crdtmesh_application_down",
+        "1 while the node's own actors are refused or not running.",
+        int(gauges.is_application_down),
+    )
     yield GaugeMetricFamily(
         "crdtmesh_loop_stall_worst_seconds", "Longest stall of the event loop.", gauges.stall_worst_s
     )

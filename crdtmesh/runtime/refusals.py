@@ -26,6 +26,9 @@ It must fit into gRPC trailers, which clients limit to 8 KiB in all.
 # removed before a caller sees the message.
 _FINAL: Final = "\x1e"
 
+# The suffix that marks a host's report that it cannot read a state or an argument.
+_UNREADABLE: Final = "\x1d"
+
 _NO_RIGHTS: Final = "insufficient_rights"
 INSUFFICIENT_RIGHTS: Final = json.dumps({"reason": _NO_RIGHTS, "values": {}})
 """The machine-readable error for an update that exceeds this node's share (its *rights*) of a bounded counter."""
@@ -59,12 +62,24 @@ def is_final(failure: CallFailure) -> bool:
     return failure.message.endswith(_FINAL)
 
 
+def as_unreadable(message: str) -> str:
+    """Returns a host's error message with a marker that makes queued work wait for another host."""
+    return f"{message[: HANDLER_MESSAGE_CHARS_MAX - len(_UNREADABLE)]}{_UNREADABLE}"
+
+
+def unreadable_cause(message: str) -> str | None:
+    """Returns the message that was passed to `as_unreadable`, or None if the marker is missing."""
+    return message.removesuffix(_UNREADABLE) if message.endswith(_UNREADABLE) else None
+
+
 def for_caller(failure: CallFailure) -> CallFailure:
     """Converts a failure to the form that callers see.
 
-    The internal "do not retry" marker is removed, and any appended machine-readable reason moves from the message to
+    Internal markers are removed, and any appended machine-readable reason moves from the message to
     the field `refusal`. The reason `insufficient_rights` also changes the code to `invalid_operation`.
     """
+    if (cause := unreadable_cause(failure.message)) is not None:
+        return failure._replace(code=ErrorCode.HANDLER_ERROR, message=cause)
     if is_final(failure):
         return failure._replace(message=failure.message.removesuffix(_FINAL))
     message, separator, refusal = failure.message.rpartition(_SEPARATOR)

@@ -5,7 +5,7 @@ this order: inputs, `tick`, `seal`, the replica's outputs and events, `take_outg
 because it has one method for each input and query of the engine.
 """
 
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 
 from crdtmesh.crdts.core.base import Touched
@@ -16,6 +16,7 @@ from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, ActorDefinition, check_definitions
+from crdtmesh.runtime.durable.task import ScheduledCall
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, ShuttingDown
 from crdtmesh.runtime.events import Event, OffersChanged, PeerRejected
 from crdtmesh.runtime.messages import (
@@ -32,10 +33,13 @@ from crdtmesh.runtime.messaging.consumers import with_consumers
 from crdtmesh.runtime.messaging.message_blocks import Group
 from crdtmesh.runtime.messaging.subscribers import Topic
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.runtime.registry.aliases import ALIASES
 from crdtmesh.runtime.registry.hosts import check_types
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.placement import Placement
 from crdtmesh.runtime.registry.records import CallTuple
+from crdtmesh.runtime.registry.renames import RenamePlan
+from crdtmesh.runtime.registry.unreadable_work import Unreadable
 from crdtmesh.runtime.routing.peer_codec import Calls, Malformed, decode
 from crdtmesh.runtime.routing.peers import reply_messages
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, RECORD_TYPE
@@ -63,6 +67,7 @@ class Runtime:
         calls: the operator commands for durable calls.
         jobs: durable calls whose results are stored.
         instances: resolves addresses to actors and their templates.
+        renames: translates between stored names and the names that hosts declare.
         gate: says whether all members support the features that version 0.2.0 lacks.
     """
 
@@ -104,6 +109,7 @@ class Runtime:
         self._conflicts = parts.conflicts
         self._type_rules = parts.type_rules
         self.jobs = parts.jobs
+        self.renames = parts.renames
         self.publishing = parts.publishing
 
     def at(self, now_ns: int, wall_ms: int) -> "Runtime":
@@ -120,20 +126,42 @@ class Runtime:
             RegistrationRefused: a definition is invalid or conflicts with a connected host, or there are too many. None
                 was registered.
         """
-        self._register(None, self._type_rules.applied(definitions))
+        self._register(None, definitions)
 
-    def _register(self, host: HostId | None, definitions: Sequence[ActorDefinition]) -> None:
-        check_definitions(definitions)
-        check_types(definitions)
+    def check_registration(self, host: HostId | None, declared: Sequence[ActorDefinition]) -> RenamePlan:
+        """Checks a registration without making it, and returns its stored names.
+
+        Raises:
+            RegistrationRefused: as for `host_connected`.
+        """
+        declared = self._type_rules.applied(declared)
+        check_definitions(declared)
+        check_types(declared)
+        plan = self.renames.plan(declared)
+        self._conflicts.check(host, plan.names.definitions)
+        return plan
+
+    def _register(self, host: HostId | None, declared: Sequence[ActorDefinition]) -> Sequence[ActorDefinition]:
+        """Declares actors, and returns their definitions with stored names."""
         try:
-            self._conflicts.check(host, definitions)
+            plan = self.check_registration(host, declared)
         except DefinitionConflict as conflict:
             self._conflicts.report(conflict.actor, str(conflict))
             self._commands.report_conflict(conflict, now_ns=self._kernel.now_ns)
             raise
-        self._hosts.declare(definitions)
+        self._hosts.declare(plan.names.definitions)
+        self.renames.apply(host, plan)
         self._router.validator.names_changed()
         self._channels.names_changed()
+        return plan.names.definitions
+
+    def pending_work(self) -> Iterator[ScheduledCall]:
+        """Yields the queued work of the mesh; see `CallList.pending`."""
+        return self._scheduler.list.pending()
+
+    def unreadable_work(self) -> list[Unreadable]:
+        """Returns an example for each action whose queued work waits because a local host cannot read it."""
+        return self._kernel.unreadable.recent(self._kernel.now_ns)
 
     @property
     def awaits_host(self) -> bool:
@@ -163,8 +191,7 @@ class Runtime:
             RegistrationRefused: a definition is invalid, or there are too many. None was registered.
             DefinitionConflict: a connected host has declared one of the actors differently. None was registered.
         """
-        definitions = self._type_rules.applied(definitions)
-        self._register(host, definitions)
+        definitions = self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
         self._kernel.lease.hold(is_held=True)
         self._retire_replaced()
@@ -241,6 +268,8 @@ class Runtime:
         latest = self._latest_definitions(host)
         if (record := self._hosts.lose(host)) is None:
             return
+        self.renames.host_lost(host)
+        self._kernel.unreadable.host_lost(host)
         self._channels.names_changed()
         self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
@@ -271,7 +300,7 @@ class Runtime:
         self.instances.spawn(instances, wall_ms=self._kernel.wall_ms)
         subscriptions: list[InstanceTopic] = []
         for instance in instances:
-            if template := self.instances.template_of(instance):
+            if template := self.instances.template_of(self.instances.spawned(instance, (instance.parent,))):
                 subscriptions += self._channels.spawned(instance._replace(parent=template))
         return subscriptions
 
@@ -477,6 +506,8 @@ class Runtime:
         if is_of_mesh:
             self._scheduler.changed(key)
             self._forgotten(key)
+            if key == ALIASES:
+                self._aliases_changed()
             # Continue only for registers. Even in the internal system `_mesh`, a register may have an activation that
             # holds its ballot, and that activation must learn of this write.
             if key.type_name != OPAQUE_TYPE:
@@ -490,13 +521,20 @@ class Runtime:
             self._scheduler.followed_changed(key)
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
 
+    def _aliases_changed(self) -> None:
+        self.instances.aliases.load()
+        self._scheduler.owners_changed()
+        for actor, message in self.renames.outdated():
+            self._conflicts.report(actor, message)
+
     def _forgotten(self, key: EntryKey) -> None:
         """If a change of `key` means that a spawned instance was deleted, ends its timers and passivates it if idle."""
         if (gone := self.instances.forgotten(key)) is None:
             return
         for address in self._lifecycle.active_instances(*gone):
-            self._scheduler.end(address)
-            self._lifecycle.passivate_now(address)
+            if not self.instances.is_recorded(address):
+                self._scheduler.end(address)
+                self._lifecycle.passivate_now(address)
 
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a wait for the disk or a quorum. Waits that the runtime did not start are ignored."""
@@ -651,6 +689,7 @@ class Runtime:
         """
         self._run_requested_work()
         hosts = self._turns.take()
+        self.renames.translate(hosts)
         peers = self._routes.take_calls(self._kernel.now_ns)
         callers = []
         for caller, columns in self._replies.take():

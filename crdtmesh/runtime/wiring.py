@@ -26,6 +26,7 @@ from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel, Need
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.remote_offers import RemoteOffers
+from crdtmesh.runtime.registry.renames import Renames
 from crdtmesh.runtime.registry.type_rules import TypeRules
 from crdtmesh.runtime.routing.lifecycle import Lifecycle
 from crdtmesh.runtime.routing.peers import PeerCalls
@@ -155,6 +156,7 @@ class Parts:
             replies=self.replies,
         )
         self.type_rules = TypeRules(kernel.options.type_rules)
+        self.renames = Renames(kernel, self.instances, lambda: [*self.calls.counts(), *self.jobs.counts()])
         self.conflicts = Conflicts(kernel, self.instances)
         exchange = RightsExchange(kernel, self.replies, self.turns, self.workflows, self.routes.reachable)
         self.rights = RightsFetcher(kernel, self.replies, self.turns.results.rights, exchange, self.publishing.apply)

@@ -198,20 +198,25 @@ class ActorTestKit:
         await self._deliver()
 
     def _resolve(self, actor: ActorRef) -> ActorRef:
-        """Returns an actor's full address, as a node does. A declared name takes precedence over an instance.
+        """Returns an actor's full address, as a node does. A bare name means a declared actor first.
 
         Raises:
             UnknownActor: there is no such actor or template.
         """
         declared = self._system.actors
         if actor.system == self._system.name:
+            present = {old: spec.name for spec in declared.values() for old in spec.was}
+            if actor.parent:
+                actor = actor._replace(parent=present.get(actor.parent, actor.parent))
+            else:
+                actor = actor._replace(name=present.get(actor.name, actor.name))
             own, template = declared.get(actor.name), declared.get(actor.parent)
-            if own is not None and (not own.is_template or actor.parent in {"", actor.name}):
+            if own is not None and actor.parent in {"", actor.name}:
                 return ActorRef(actor.system, actor.name)
             if template is not None and template.is_template:
                 self._templates.setdefault(actor.name, actor.parent)
                 return actor
-            if actor.name in self._templates:
+            if not actor.parent and actor.name in self._templates:
                 return ActorRef(actor.system, actor.name, self._templates[actor.name])
         raise error_for("unknown_actor", f"{actor} is not an actor of the system {self._system.name!r}", "not_applied")
 
@@ -225,10 +230,11 @@ class ActorTestKit:
         if any(each in self._calls and actor == self._calls[each].actor for each in _waiting(call.metadata)):
             message = f"actor {actor} waits for this call, which would wait for it in turn"
             raise error_for("invalid_request", message, "not_applied")
-        call = call._replace(actor=actor)
+        spec = self._system.actors[actor.parent or actor.name]
+        action = next((each.name for each in spec.actions.values() if call.action in each.was), call.action)
+        call = call._replace(actor=actor, action=action)
         if actor not in self._active:
             self._active.add(actor)
-            spec = self._system.actors[actor.parent or actor.name]
             self._states.activate(actor, spec)
             if (init := next((name for name in INIT_ACTIONS if name in spec.actions), None)) is not None:
                 self._send(call._replace(action=init, argument=("", b""), metadata={}, caller=None))

@@ -29,6 +29,7 @@ type ActorType[S State] struct {
 	inOrder    []string
 	retries    map[string]Retry
 	limits     map[string]int
+	was        earlierNames
 	err        error
 }
 
@@ -206,6 +207,9 @@ func (a *ActorType[S]) definition(system string) (*definition, error) {
 		declared.Actions = append(declared.Actions, &wire.Action{Name: action})
 	}
 	if err := a.declareCalls(declared); err != nil {
+		return nil, err
+	}
+	if err := a.was.declare(declared); err != nil {
 		return nil, err
 	}
 	return &definition{declared, func() State { return a.newState() }, a.handlers}, nil

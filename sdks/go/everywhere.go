@@ -33,7 +33,7 @@ func Everywhere[T any](ctx context.Context, actor Actor, action string, argument
 	}
 	var nodes []string
 	for _, each := range offered.GetActors() {
-		if each.GetId().GetName() == name {
+		if each.GetId().GetName() == name || slices.Contains(each.GetOtherNames(), name) {
 			nodes = slices.Concat(each.GetNodes(), each.GetLost())
 		}
 	}

@@ -130,6 +130,9 @@ func (h *Host) serve(node *connection) (hasServed bool, err error) {
 	if status.GetStatus() != wire.Status_OK {
 		return false, fmt.Errorf("%w of %s: %s", errRefused, h.system, status.GetMessage())
 	}
+	if h.renames() && !first.GetKnowsRenames() { // an older node would run the actor with an empty state
+		return false, fmt.Errorf("%w of %s: renaming needs version 0.3.0 on all nodes", errRefused, h.system)
+	}
 	h.accept.Do(func() { close(h.accepted) })
 	return true, newTurns(ctx, h, stream).run(first)
 }

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-import sys
 import time
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from crdtmesh.cli.support.client import client_command, fail, split_name
+from crdtmesh.cli.support.progress import Progress
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.common.call_metadata import FORCE_METADATA
+from crdtmesh.common.call_metadata import FORCE_METADATA, REBUILD_ACTION
 from crdtmesh.errors import ConfigError
 from crdtmesh.sdk.errors import HandlerError, UnknownAction
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -23,37 +23,11 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 0.2
 
-# Seconds between progress lines, on a terminal and in a log.
-_TERMINAL_S: Final = 0.5
-_LOG_S: Final = 5.0
-
 # A rebuild has failed if the projection makes no progress for this long and reports a failing event.
 _STUCK_S: Final = 3.0
 
 # The timeout of the first request for a projection, which tries the upcasters on all events.
 _START_S: Final = 3_600.0
-
-
-class _Progress:
-    """Shows on standard error how far a rebuild is, once it has taken a while."""
-
-    def __init__(self, unit: str, total: int, output: str) -> None:
-        self._unit, self._total = unit, total
-        self._is_terminal = sys.stderr.isatty()
-        self._interval_s = float("inf") if output == "json" else _TERMINAL_S if self._is_terminal else _LOG_S
-        self._shown_s = time.monotonic()
-        self._has_line = False
-
-    def show(self, done: int) -> None:
-        if time.monotonic() - self._shown_s >= self._interval_s:
-            self._shown_s, self._has_line = time.monotonic(), self._is_terminal
-            start = "\r" if self._is_terminal else ""
-            click.echo(f"{start}{done} of {self._total} {self._unit}", err=True, nl=not self._is_terminal)
-
-    def end(self) -> None:
-        if self._has_line:
-            self._has_line = False
-            click.echo(err=True)
 
 
 @click.command(name="rebuild")
@@ -80,10 +54,8 @@ async def command(client: Client, *, output: str, actor: str, parent: str, force
 
 async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output: str) -> tuple[int, int]:
     """Returns the number of actors and of events. If a handler fails, the command fails after trying all actors."""
-    from crdtmesh.sdk.actors.folding import REBUILD_ACTION
-
     actors = ([] if ref.parent else await client.instances(ref.system, parent=ref.name)) or [ref]
-    progress = _Progress("actors", len(actors), output)
+    progress = Progress("actors", len(actors), output)
     events, failures = 0, []
     try:
         for done, each in enumerate(actors):
@@ -101,7 +73,7 @@ async def _rebuild_actors(client: Client, ref: ActorRef, *, force: bool, output:
                     raise
                 failures.append(f"{each}: {error}")
     finally:
-        progress.end()
+        progress.close()
     if failures:
         for line in () if output == "json" else failures[1:]:
             echo(line, err=True)
@@ -119,7 +91,7 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, out
     if not found.is_projection:
         fail(f"{ref} has no @applies and no @follows, so its state is not built from events", output=output)
     request.until_ms, total = found.until_ms, found.pending
-    progress = _Progress("events", total, output)
+    progress = Progress("events", total, output)
     pending, progressed_s = total, time.monotonic()
     try:
         while found.pending:
@@ -129,12 +101,12 @@ async def _rebuild_projection(client: Client, ref: ActorRef, *, force: bool, out
             if found.pending != pending:
                 pending, progressed_s = found.pending, time.monotonic()
             elif time.monotonic() > progressed_s + _STUCK_S and (reason := await _stuck(client, ref)):
-                progress.end()
+                progress.close()
                 fail(f"the rebuild of {ref} has stopped with {pending} of {total} events left: {reason}", output=output)
             # Each request examines all sources, so polling is limited to a quarter of the node's time.
             await asyncio.sleep(max(_POLL_S, 3 * (time.monotonic() - asked_s)) if found.pending else 0)
     finally:
-        progress.end()
+        progress.close()
     return total
 
 

@@ -23,6 +23,7 @@ from crdtmesh.edge.grpc_api.jobs import job_state
 from crdtmesh.edge.grpc_api.kept_calls import KeptCallsServicer
 from crdtmesh.edge.grpc_api.projections import rebuild_projection
 from crdtmesh.edge.grpc_api.pubsub import Messages
+from crdtmesh.edge.grpc_api.releases import check_release
 from crdtmesh.edge.grpc_api.subscription import subscribe
 from crdtmesh.edge.spawn_api import SpawnApi
 from crdtmesh.edge.unary_calls import PendingCalls
@@ -33,6 +34,7 @@ from crdtmesh.runtime.announcements import Announcements
 from crdtmesh.runtime.definition import ActorDefinition
 from crdtmesh.runtime.errors import ErrorCode, Outcome, RegistrationRefused
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
+from crdtmesh.runtime.registry.aliases import Alias
 from crdtmesh.wire import payloads
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2, actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
@@ -65,7 +67,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         self._schemas = ActionSchemas() if schemas is None else schemas
         self._access = access
         self._pending = pending
-        self._spawn = SpawnApi(engine, pending, access)
+        self._spawn = SpawnApi(engine, pending, access, is_exact=True)
         self._watches = AnswerWatches(engine, self._spawn, system=system)
         self._removal = Removal(engine, pending)
         self._messages = Messages(engine, pending, access, system=system)
@@ -175,7 +177,7 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         if not 0 < len(actors) <= ACTORS_MAX or not all(actor.system and actor.name for actor in actors):
             message = f"1 to {ACTORS_MAX} actors with system and name expected, got {len(actors)}"
             raise Failed(ErrorCode.INVALID_REQUEST, message)
-        return actors
+        return list(map(self._engine.runtime.instances.aliases.actor, actors))
 
     async def Delete(  # noqa: N802
         self, request: actors_pb2.DeleteActorsRequest, context: Context
@@ -211,22 +213,31 @@ class ActorsServicer(KeptCallsServicer, actors_pb2_grpc.ActorsServicer):
         for (system, name, action), (calls, failed, seconds) in sorted(self._engine.action_times().items()):
             told = actors_pb2.ActionTimes(action=action, calls=calls, failed=failed, seconds=seconds)
             times.setdefault((system, name), []).append(told)
-        return actors_pb2.ListActorsResponse(
-            actors=[
-                actors_pb2.ActorInfo(
-                    id=actor_pb2.ActorId(system=offer.address.system, name=offer.address.name),
-                    state_type=offer.state_type,
-                    actions=offer.actions,
-                    nodes=nodes,
-                    lost=self._announcements.lost(offer.address),
-                    times=times.get((offer.address.system, offer.address.name), ()),
-                    state_fields=_state_fields(self._engine.runtime.instances.hosts.definition(offer.address)),
-                    schemas=self._schemas.of(offer.address.system, offer.address.name),
-                )
-                for offer, nodes in self._announcements.actors(self._engine.runtime.offers())
-                if request.system in ("", offer.address.system)
-            ]
-        )
+        runtime, response = self._engine.runtime, actors_pb2.ListActorsResponse()
+        for offer, nodes in self._announcements.actors(runtime.offers()):
+            if request.system not in ("", offer.address.system):
+                continue
+            names = runtime.renames.names_of(offer.address)
+            system, name, _ = names.actor(offer.address)
+            all_names = runtime.instances.aliases.all_names(Alias(system, "", name))
+            response.actors.add(
+                id=actor_pb2.ActorId(system=system, name=name),
+                other_names=[each for each in all_names if each != name],
+                state_type=offer.state_type,
+                actions=sorted(names.action(offer.address, action) for action in offer.actions),
+                nodes=nodes,
+                lost=self._announcements.lost(offer.address),
+                times=times.get((system, name), ()),
+                state_fields=_state_fields(runtime.instances.hosts.definition(offer.address)),
+                schemas=self._schemas.of(system, name),
+            )
+        return response
+
+    async def CheckRelease(  # noqa: N802
+        self, request: protocol_pb2.RegistrationRequest, context: Context
+    ) -> None:
+        """Streams what a client needs to judge a release before it is deployed."""
+        await check_release(self._engine, request, context)
 
     async def History(  # noqa: N802
         self, request: actors_pb2.HistoryRequest, context: Context

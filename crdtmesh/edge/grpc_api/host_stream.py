@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -27,7 +28,8 @@ from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, RegistrationRefused
 from crdtmesh.runtime.messages import CallExtra, HostId, Operations, StateUpdate, TurnColumns, TurnEffects, TurnFailure
-from crdtmesh.runtime.refusals import as_final, with_refusal
+from crdtmesh.runtime.refusals import as_final, as_unreadable, with_refusal
+from crdtmesh.runtime.registry.unreadable_work import is_queued
 from crdtmesh.runtime.state.history.recording import BaseSnapshot, Emitted
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.wire import values
@@ -62,6 +64,7 @@ class HostStream:
         # A marker that is queued after the last turn, once the host has asked to leave.
         self._last: TurnColumns | None = None
         self._is_shutdown_unsent = False
+        self._is_own = False
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._spans = tracing.Spans() if tracing.is_on() else None
 
@@ -76,6 +79,8 @@ class HostStream:
             await self._refuse(error)
             return
         except RegistrationRefused as error:
+            if self._is_own:
+                self._engine.own_host.refusal = str(error)
             is_conflict = isinstance(error, DefinitionConflict)
             await self._context.write(actors_pb2.TurnBatch(registered=refused(str(error)), is_conflict=is_conflict))
             await self._context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
@@ -83,7 +88,7 @@ class HostStream:
         try:
             self._schemas.tell(first.register.actor_system.name, first.schemas)
             run = self._engine.replica.replica_id.hex()
-            await self._context.write(actors_pb2.TurnBatch(registered=accepted(), node=run))
+            await self._context.write(actors_pb2.TurnBatch(registered=accepted(), node=run, knows_renames=True))
             async with companion(self._pump.run()), companion(self._announce_shutdown()):
                 if (pause := self._take(host, first)) is not None:
                     await pause
@@ -92,6 +97,8 @@ class HostStream:
             await self._refuse(error)
         finally:
             self._engine.close_host(host)
+            if self._is_own:
+                self._engine.own_host.streams -= 1
             if self._spans is not None:
                 self._spans.close()
 
@@ -158,7 +165,11 @@ class HostStream:
     def _register(self, first: actors_pb2.HostBatch) -> HostId:
         if not first.HasField("register"):
             raise RegistrationRefused("the first message of a host must carry `register`")
+        self._is_own = first.node_pid == os.getpid()
         host = self._host = self._engine.open_host(self, definitions_from(first.register))
+        if self._is_own:
+            self._engine.own_host.streams += 1
+            self._engine.own_host.refusal = ""
         return host
 
     def _take(self, host: HostId, batch: actors_pb2.HostBatch) -> Awaitable[None] | None:
@@ -332,7 +343,7 @@ def _with_effects(
     opaque = OpaqueState(state.state.type_url, state.state.value, dict(state.tags))
     try:
         asked = effects.HasField("workflow")  # most turns request no effects
-        workflow = workflow_from(effects.workflow, system="", wall_ms=now_ms) if asked else None
+        workflow = workflow_from(effects.workflow, system="", wall_ms=now_ms, is_exact=True) if asked else None
         if effects.keeps_broadcast and workflow is not None and workflow.broadcast is not None:
             broadcast = workflow.broadcast._replace(is_kept=True, answers=effects.answers)
             workflow = workflow._replace(broadcast=broadcast)
@@ -354,6 +365,8 @@ def _beginning(told: actors_pb2.HistoryBeginning) -> BaseSnapshot:
 
 def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
+    if failed.is_unreadable:
+        return TurnFailure(failed.turn, as_unreadable(failed.message), code)
     if failed.is_final and not failed.refusal:
         return TurnFailure(failed.turn, as_final(failed.message), code)
     return TurnFailure(failed.turn, with_refusal(failed.message, failed.refusal), code)
@@ -395,7 +408,7 @@ def _metadata_size(extra: CallExtra | None) -> int:
 
 
 def _extra(turn: int, extra: Any) -> actors_pb2.TurnExtra:
-    message = actors_pb2.TurnExtra(turn=turn)
+    message = actors_pb2.TurnExtra(turn=turn, is_queued=is_queued(extra))
     metadata = message.metadata
     for name, text in extra.metadata.items():  # takes a third of the time of passing them to the constructor
         metadata[name] = text

@@ -67,6 +67,10 @@ class HttpView(Protocol):
         """Why the store currently accepts no writes; empty if it does."""
 
     @property
+    def actors_problem(self) -> str:
+        """Why the node's own actors are not running; empty if they are."""
+
+    @property
     def is_draining(self) -> bool:
         """Whether the node is shutting down."""
 
@@ -266,6 +270,8 @@ class HttpApi:
             return Reply(200, _JSON, b'{"status":"up"}')
         if reason := self._view.store_problem:
             return Reply(503, _JSON, json.dumps({"status": "down", "reason": reason}).encode())
+        if self._view.actors_problem:  # the details name actors, and this route needs no authentication
+            return Reply(503, _JSON, b'{"status":"down","reason":"its actors are not running; see crdtmesh status"}')
         return Reply(503, _JSON, b'{"status":"down"}')
 
     async def _serve_metrics(self, request: Request) -> Reply:

@@ -1,7 +1,7 @@
 """Supervisor of the actor host, the child process that runs user code for `up --actors`.
 
 The host is started by exec, and restarted when it dies. While the node starts, the host imports its actors, reports
-success, and waits until the node has joined. A node whose module fails to import therefore never becomes a member.
+success, and waits until the node has joined. A new node whose module fails to import therefore never joins.
 
 User code never runs in the node's process, because a blocking handler must not make peers suspect the node. The host
 connects to the node's Unix socket like any other host.
@@ -17,12 +17,13 @@ import random
 import signal
 import socket as sockets
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
 from crdtmesh.node.background import end_task, start_task
 from crdtmesh.observability import logs
+from crdtmesh.wire.tags import NODE_PID_VARIABLE
 
 _LOG = logging.getLogger(__name__)
 
@@ -50,6 +51,10 @@ class HostProcess:
         on_refused: called if the actors can't be loaded or the node rejects them, before they have ever run.
         has_registered: returns whether the node has accepted a host since it started.
         follows_files: whether the host is replaced when its files change (`sdk.host.reloading`).
+        keeps_trying: asked before `on_refused`. If it returns True, the child is restarted instead.
+
+    Attributes:
+        failure: how the latest child failed; empty if none has.
     """
 
     def __init__(
@@ -62,6 +67,7 @@ class HostProcess:
         on_refused: Callable[[], None],
         has_registered: Callable[[], bool] = lambda: False,
         follows_files: bool = False,
+        keeps_trying: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
         self._command = [
             *(sys.executable, "-m", "crdtmesh.sdk.host.reloading" if follows_files else "crdtmesh.sdk.host", actors),
@@ -71,6 +77,8 @@ class HostProcess:
         ]
         self._stop_timeout_s = stop_timeout_s
         self._on_refused = on_refused
+        self._keeps_trying = keeps_trying
+        self.failure = ""
         self._has_registered = has_registered
         self._task: asyncio.Task[None] | None = None
         self._child: asyncio.subprocess.Process | None = None
@@ -141,7 +149,10 @@ class HostProcess:
         try:
             # In its own session, the child does not get the terminal's Ctrl-C. The node stops it gracefully.
             child = await asyncio.create_subprocess_exec(
-                *command, env={**os.environ, "PYTHONUNBUFFERED": "1"}, start_new_session=True, pass_fds=passed
+                *command,
+                env={**os.environ, "PYTHONUNBUFFERED": "1", NODE_PID_VARIABLE: str(os.getpid())},
+                start_new_session=True,
+                pass_fds=passed,
             )
         except BaseException:
             if held is not None:
@@ -173,6 +184,7 @@ class HostProcess:
             try:
                 self._child = await self._start_child()
             except OSError as error:
+                self.failure = f"its process could not be started: {error}"
                 self._is_tried.set()
                 logs.event(_LOG, logging.ERROR, "host.not_started", reason=str(error), retry_s=round(backoff_s, 1))
                 await asyncio.sleep(backoff_s)
@@ -184,6 +196,9 @@ class HostProcess:
                 self._is_tried.set()
             code = await self._child.wait()
             is_refused = code == REFUSED_CODE and not (was_loaded and self._has_registered())
+            self.failure = f"its process ended with code {code}; the node's log has the reason"
+            if is_refused and self._keeps_trying is not None:
+                is_refused = not await self._keeps_trying()
             if is_refused:
                 self._on_refused()
             self._is_tried.set()

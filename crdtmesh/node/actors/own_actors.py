@@ -13,6 +13,7 @@ from crdtmesh.config.settings import NodeConfig
 from crdtmesh.engine.engine import Engine
 from crdtmesh.errors import StartError
 from crdtmesh.node.actors.host_process import HostProcess
+from crdtmesh.node.warnings.table import Condition
 from crdtmesh.observability import logs
 
 _LOG: Final = logging.getLogger(__name__)
@@ -28,8 +29,11 @@ conflicting definition of an actor and only stop once this node is ready.
 class OwnActors:
     """The actors that a node hosts in a child process. Without `--actors` there are none, and no method waits.
 
+    If the actors fail at the start, a node that is alone exits, because the person who started it is the one to know. A
+    member of a mesh keeps serving its state and its vote, but is not ready until the actors run.
+
     Args:
-        on_refused: called when the actors can't be loaded, or the node rejects them.
+        on_refused: called when the node should exit because its actors can't be loaded, or were rejected.
 
     Attributes:
         are_awaited: the start is still waiting for the actors to register.
@@ -41,6 +45,9 @@ class OwnActors:
         self.refusal = f"--actors {config.actors}: the actors can't be hosted; the reason is in the log above"
         self._is_refused = False
         self._is_late = False
+        self._name = config.actors
+        self._has_peers: Callable[[], bool] = bool
+        self._knows_peers = asyncio.Event()
         self._on_refused = on_refused
         self._changed = asyncio.Event()
         self._stopping_s: float | None = None
@@ -55,14 +62,25 @@ class OwnActors:
                 on_refused=self._refused,
                 has_registered=self._has_registered,
                 follows_files=config.reload,
+                keeps_trying=self._keeps_trying,
             )
+
+    @property
+    def problem(self) -> str:
+        """The warning for actors that should be running and are not; otherwise empty."""
+        if self._host is None or self._engine is None or self._stopping_s is not None or self._engine.own_host.streams:
+            return ""
+        reason = self._engine.own_host.refusal or self._host.failure
+        if self.are_awaited and not reason:
+            return ""
+        return Condition.ACTORS_NOT_RUNNING.says(actors=self._name, reason=reason or "it has not registered its actors")
 
     def start(self) -> None:
         """Starts the host process, which imports the actors and then waits for `release`."""
         if self._host is not None:
             self._host.start()
 
-    async def tried(self, *, is_stopping: Callable[[], bool]) -> None:
+    async def tried(self, *, is_stopping: Callable[[], bool], has_peers: Callable[[], bool] = bool) -> None:
         """Waits until the actors are imported, the node is asked to stop, or `TIMEOUT_S` has passed.
 
         An import may take minutes, or may itself need the mesh. The node then joins without waiting for it.
@@ -72,6 +90,8 @@ class OwnActors:
         """
         if self._host is None:
             return
+        self._has_peers = has_peers
+        self._knows_peers.set()
         imported = asyncio.create_task(self._host.tried())
         imported.add_done_callback(lambda _: self.changed())
         await self._wait(imported.done, is_stopping)
@@ -91,7 +111,7 @@ class OwnActors:
             StartError: the node rejected the actors.
         """
         if self.are_awaited:
-            await self._wait(lambda: not engine.runtime.awaits_host, is_stopping)
+            await self._wait(lambda: engine.own_host.streams > 0, is_stopping)
         self._check()
         self.are_awaited = False
 
@@ -132,6 +152,14 @@ class OwnActors:
             except TimeoutError:
                 self._is_late = True
                 logs.event(_LOG, logging.WARNING, "host.late", waited_s=TIMEOUT_S)
+
+    async def _keeps_trying(self) -> bool:
+        await self._knows_peers.wait()
+        if not self._has_peers():
+            return False
+        self._is_late = True  # so that the start stops waiting for the actors
+        self.changed()
+        return True
 
     def _has_registered(self) -> bool:
         return self._engine is not None and not self._engine.runtime.awaits_host

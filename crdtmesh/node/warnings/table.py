@@ -111,6 +111,13 @@ class Condition(Enum):
     WORK_STUCK = _Row(
         "{count} for {target:.200} waiting for up to {age}: check the hosts, and the last errors in crdtmesh calls",
     )
+    WORK_UNREADABLE = _Row(
+        "queued work for {target:.200} waits, because this node's host cannot read it: {reason:.300}; deploy a release "
+        "that can within a day, or drop the work with crdtmesh calls drop ID",
+    )
+    ACTORS_NOT_RUNNING = _Row(
+        "the application {actors:.200} is not running, so this node is not ready: {reason:.500}",
+    )
     WORK_WITHOUT_HOST = _Row(
         "{count} for {target:.200} waiting for up to {age}, because no node has a host for the actor: start a host, or "
         "drop the work with crdtmesh calls drop ID",

@@ -17,7 +17,7 @@ from functools import partial
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import EVENT_METADATA, OMITTED_METADATA, SKIP_METADATA
+from crdtmesh.common.call_metadata import EVENT_METADATA, OMITTED_METADATA, REBUILD_ACTION, SKIP_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.common.retry_policy import ATTEMPTS_MAX, RetryPolicy
 from crdtmesh.replication.levels import MAJORITY
@@ -405,7 +405,7 @@ class Projections:
             before = place
             metadata = {**about(place, event), OPERATION_METADATA: delivery.operation_id}
             cause = SKIPPED if skipped == (page.life, place) else TOO_LARGE if OMITTED_METADATA in metadata else ""
-            if cause:
+            if cause or event.action == REBUILD_ACTION:  # the record of a rebuild is no event of the application
                 metadata[SKIP_METADATA] = "1"
             self._workflows.call(
                 actor,

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
-from crdtmesh.runtime.refusals import for_caller, is_final
+from crdtmesh.runtime.refusals import for_caller, is_final, unreadable_cause
 
 MS_NS: Final = 1_000_000
 
@@ -143,4 +143,6 @@ def backoff_ns(policy: RetryPolicy, attempts: int, name: str) -> int:
 
 def reason_of(failure: CallFailure) -> str:
     """Returns the text that lists of calls and dead letters show for a failure."""
+    if (cause := unreadable_cause(failure.message)) is not None:
+        return UNREADABLE_PREFIX + cause
     return f"{failure.code.name.lower()}: {for_caller(failure).message}"

@@ -90,12 +90,17 @@ class Instances:
     def called_by(self, source: ActorAddress, target: ActorAddress, action: str) -> ActorAddress:
         """Returns the target of a turn's call. An instance that calls one of its actions by its own name means itself.
 
-        A named actor keeps its name even then, because it has no other address.
+        A named actor that has this name and the action takes precedence, because it has no other address.
         """
-        if not source.parent or target != source._replace(parent="") or self.is_shadowed(source):
+        if not source.parent or target != source._replace(parent=""):
             return target
-        own = self.described(declared_as(source))
-        return source if own is not None and self.aliases.action(source, action) in own.actions else target
+        if self.is_shadowed(source) and self._has_action(self.aliases.actor(target), action):
+            return target
+        return source if self._has_action(source, action) else target
+
+    def _has_action(self, actor: ActorAddress, action: str) -> bool:
+        declared = self.described(declared_as(actor))
+        return declared is not None and self.aliases.action(actor, action) in declared.actions
 
     def spawn(self, instances: Sequence[ActorAddress], *, wall_ms: int) -> None:
         """Stores which template (`parent`) each instance was spawned from. Skips non-instances and known names.

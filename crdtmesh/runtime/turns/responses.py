@@ -14,10 +14,11 @@ from crdtmesh.runtime.messages import (
     Operations,
     TurnEffects,
 )
-from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX
+from crdtmesh.runtime.refusals import HANDLER_MESSAGE_CHARS_MAX, unreadable_cause
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
+from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.replies import Replies
@@ -121,7 +122,7 @@ class Responses:
 
     def failed(self, host: Host, failures: Iterable[tuple[int, str, int]], *, now_ns: int) -> None:
         """Handles the turns that a host reports as failed. They do not change the state."""
-        for number, text, code in failures:
+        for number, text, reported in failures:
             turn = self._live.get(number)
             activation = None if turn is None else turn.activation
             if (
@@ -133,9 +134,9 @@ class Responses:
                 self.answers_unasked += 1
                 continue
             if activation in self._rights.held:
-                self._rights.held[activation].failures.append((number, text, code))
+                self._rights.held[activation].failures.append((number, text, reported))
                 continue
-            message = text[:HANDLER_MESSAGE_CHARS_MAX]
+            code, message = self._classify(host, turn, reported, text[:HANDLER_MESSAGE_CHARS_MAX])
             is_expired = turn.deadline_ns <= now_ns + _ROUNDED_NS
             if activation.late_answers and code == ErrorCode.HANDLER_ERROR and not (is_expired or turn.operation_id):
                 # Earlier results wait for a majority, and may still be refused. The error message could reveal their
@@ -163,6 +164,21 @@ class Responses:
                     activation, turn, ErrorCode.HANDLER_ERROR, message, now_ns=now_ns, wall_ms=self._kernel.wall_ms
                 )
             self._advance(activation, now_ns)
+
+    def _classify(self, host: Host, turn: Turn, code: int, message: str) -> tuple[int, str]:
+        """Returns the code and message with which a turn fails.
+
+        A task that its host cannot read gets the code of an unknown action. The node that owns the task then waits for
+        another release without counting an attempt, even if that node runs version 0.2.0.
+        """
+        cause = unreadable_cause(message)
+        if cause is None:
+            return code, message
+        _, actor, action, _, _, _, extra = turn.call
+        if not is_task(extra):
+            return code, cause
+        self._kernel.unreadable.add(Unreadable(actor, action, host.id, cause, self._kernel.now_ns))
+        return ErrorCode.UNKNOWN_ACTION, message
 
     def _leave(self, activation: Activation, turn: Turn) -> None:
         """Removes a turn that the host has answered from the turns in flight."""

@@ -244,7 +244,7 @@ class Context(Generic[StateT]):
         """
         if keep and at is None and delay is None:
             delay = 0
-        target = ActorRef(self.system, actor, parent)
+        target = ActorRef(self.system, actor, self._template_of(actor, parent))
         self._asked().effect(target, action, payload, at=at, delay=delay, call_id=call_id, metadata=metadata)
 
     def cancel_call(self, call_id: str) -> None:
@@ -339,7 +339,7 @@ class Context(Generic[StateT]):
         Returns:
             The result.
         """
-        self._asked().pipe(actor, action, parent)
+        self._asked().pipe(actor, action, self._template_of(actor, parent))
         return result
 
     def forward(self, actor: str, action: str, *, parent: str = "") -> Any:
@@ -350,7 +350,7 @@ class Context(Generic[StateT]):
             action: the action to call.
             parent: the template of the target actor; the actor is spawned from this template if it does not exist.
         """
-        self._asked().forward(actor, action, parent)
+        self._asked().forward(actor, action, self._template_of(actor, parent))
 
     def set_header(self, name: str, value: str | bytes) -> None:
         """Sets a response header. It is sent only if the call came through a contract (a user's gRPC service).
@@ -378,6 +378,10 @@ class Context(Generic[StateT]):
 
             self.response = Response()
         return self.response
+
+    def _template_of(self, actor: str, parent: str) -> str:
+        """Returns the template of a call's target. `ctx.actor` means this instance, whoever else has its name."""
+        return self.ref.parent if not parent and isinstance(actor, OwnName) and actor == self.ref.name else parent
 
     def _asked(self) -> RequestedEffects:
         if self.asks is None:

@@ -32,6 +32,7 @@ class Marks:
 
     Attributes:
         name: the action's name; None for the method's name.
+        was: the action's earlier names.
         limit: how many jobs of the action one host runs at once; None for the node's default.
         retry: the retry policy; None for the default.
         timer_ms: the period of its timer; None if it has no timer.
@@ -43,6 +44,7 @@ class Marks:
     """
 
     name: str | None = None
+    was: tuple[str, ...] = ()
     limit: int | None = None
     retry: Retry | None = None
     timer_ms: int | None = None
@@ -60,9 +62,17 @@ def action(
 @overload
 def action(function: Callable[Concatenate[Any, Any, P], A], /) -> Action[P, A, A]: ...
 @overload
-def action(*, name: str | None = None, limit: int | None = None, retry: Retry | None = None) -> NamedAction: ...
 def action(
-    function: Any = None, /, *, name: str | None = None, limit: int | None = None, retry: Retry | None = None
+    *, name: str | None = None, limit: int | None = None, retry: Retry | None = None, was: str | Iterable[str] = ()
+) -> NamedAction: ...
+def action(
+    function: Any = None,
+    /,
+    *,
+    name: str | None = None,
+    limit: int | None = None,
+    retry: Retry | None = None,
+    was: str | Iterable[str] = (),
 ) -> Any:
     """Marks a synchronous or `async` method `(self, ctx, ...)` as an action.
 
@@ -75,9 +85,10 @@ def action(
         name: the action's name for callers; by default the method's name.
         limit: how many jobs of this action one host runs at once, 16 by default; see `Client.submit`.
         retry: how it is retried when it fails as a job, a durable call or a subscriber; see `Retry`.
+        was: earlier names of the action, which keep working for callers and for queued work.
 
     Raises:
-        DefinitionError: `limit` or `retry` is invalid, or the name is not passed by keyword.
+        DefinitionError: `limit`, `retry` or `was` is invalid, or the name is not passed by keyword.
     """
     if isinstance(function, str):
         raise DefinitionError(f"action: pass the name by keyword: @action(name={function!r:.64})")
@@ -89,6 +100,7 @@ def action(
     def mark(method: F) -> F:
         marks = _marks(method)
         marks.name, marks.limit, marks.retry = name, limit, retry
+        marks.was = earlier_names("action", was)
         return method
 
     return mark if function is None else mark(function)

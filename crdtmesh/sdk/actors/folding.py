@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE, UPCAST_ACTION
+from crdtmesh.common.call_metadata import FOLD_METADATA, FORCE_METADATA, INEXACT_BASE, REBUILD_ACTION, UPCAST_ACTION
 from crdtmesh.sdk.actors.applies import Appliers, Emitted, fold
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.actors.evolution import UpcastFailed
@@ -26,7 +26,6 @@ if TYPE_CHECKING:  # declaring actors must not load protobuf
     from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2
 
 FOLD_ACTION: Final = "crdtmesh.fold"
-REBUILD_ACTION: Final = "crdtmesh.rebuild"
 
 
 class RebuildRefused(Exception):

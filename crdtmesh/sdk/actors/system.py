@@ -31,6 +31,7 @@ from crdtmesh.common.levels import LevelInvalid, parse_level
 from crdtmesh.sdk.actors.applies import NO_APPLIERS, Appliers, appliers_of
 from crdtmesh.sdk.actors.binding import MISSING, Signature
 from crdtmesh.sdk.actors.decorators import Declaration, Marks, mark_declared, marks_of
+from crdtmesh.sdk.actors.evolution import earlier_names
 from crdtmesh.sdk.actors.folding import folding_methods
 from crdtmesh.sdk.actors.follows import checking_methods, taking_events
 from crdtmesh.sdk.actors.opaque import OpaqueType, unstored_fields
@@ -69,6 +70,7 @@ class ActionSpec:
         events: the names of the event classes that the projection accepts; empty for all.
         followed_as: the projection's earlier names.
         is_in_order: durable messages are delivered one at a time, in order.
+        was: its earlier names.
     """
 
     name: str
@@ -87,6 +89,7 @@ class ActionSpec:
     events: tuple[str, ...] = ()
     followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
+    was: tuple[str, ...] = ()
 
     @property
     def is_timed(self) -> bool:
@@ -116,6 +119,7 @@ class ActorSpec:
         idle_timeout_ms: the idle time after which the actor is passivated; 0 for the node's default.
         appliers: the `@applies` methods; empty if the actor has none.
         folding: the actions that rebuild the state from the events.
+        was: its earlier names.
     """
 
     name: str
@@ -130,6 +134,7 @@ class ActorSpec:
     idle_timeout_ms: int = 0
     appliers: Appliers = field(default_factory=lambda: NO_APPLIERS)
     folding: Mapping[str, ActionSpec] = field(default_factory=dict)
+    was: tuple[str, ...] = ()
 
     @property
     def has_history(self) -> bool:
@@ -140,7 +145,7 @@ class ActorSpec:
 class System:
     """A named set of actors that one host offers."""
 
-    __slots__ = ("_actors", "name")
+    __slots__ = ("_actors", "_has_renames", "name")
 
     def __init__(self, name: str) -> None:
         """Creates an empty system.
@@ -153,6 +158,7 @@ class System:
         """
         self.name = _checked_name("system", name)
         self._actors: dict[str, ActorSpec] = {}
+        self._has_renames = False
 
     @property
     def actors(self) -> Mapping[str, ActorSpec]:
@@ -172,6 +178,7 @@ class System:
         unnamed: bool = False,
         revisions: int = 0,
         history: str | None = None,
+        was: str | Iterable[str] = (),
     ) -> Callable[[C], C]:
         """Declares a class as one actor for each name.
 
@@ -195,6 +202,8 @@ class System:
             history: the retention period of the actor's event history, such as "90d". The history has the events that
                 its actions emit (`Context.emit`, `applies`), or else the calls that changed its state. Needs opaque
                 state.
+            was: earlier names of the actor. It keeps its state, instances, timers, history and queued work, and callers
+                may use any of its names, even after a rollback.
 
         Raises:
             DefinitionError: a name is taken or malformed, the state is no known type, an option doesn't fit it, or the
@@ -204,15 +213,23 @@ class System:
         options = _Options.checked(state, initial, tags, settings, channels, idle_timeout)
         for name in unstored_fields(state):
             warnings.warn(f"state: {name} has init=False, so it is not stored and its changes are lost", stacklevel=2)
-        return self._declare(names, options, is_template=unnamed)
+        return self._declare(names, options, is_template=unnamed, was=earlier_names("actor", was))
 
-    def _declare(self, names: tuple[str, ...], options: _Options, *, is_template: bool) -> Callable[[C], C]:
+    def _declare(
+        self, names: tuple[str, ...], options: _Options, *, is_template: bool, was: tuple[str, ...]
+    ) -> Callable[[C], C]:
         if not names:
             raise DefinitionError(f"system {self.name!r}: expected at least one actor name")
         for index, name in enumerate(names):
             _checked_name("actor", name)
             if name in self._actors or name in names[:index]:
                 raise DefinitionError(f"system {self.name!r}: the actor {name!r} is declared twice")
+        if was and len(names) > 1:
+            raise DefinitionError(f"system {self.name!r}: was= needs a declaration with one name, got {len(names)}")
+        if was or self._has_renames:
+            known = {name: spec.was for name, spec in self._actors.items()}
+            _check_renames(f"system {self.name!r}", "actor", {**known, **dict.fromkeys(names, was)})
+            self._has_renames = True
 
         def declare(actor_class: C) -> C:
             actions = _actions_of(actor_class)
@@ -226,7 +243,12 @@ class System:
             if any(action.follows for action in actions.values()):
                 state, initial = _projection_state(actor_class, options)
             methods = checking_methods(
-                {name: (each.signature, each.call) for name, each in actions.items() if each.follows}
+                {
+                    name: (each.signature, each.call)
+                    for each in actions.values()
+                    if each.follows
+                    for name in (each.name, *each.was)
+                }
             )
             if appliers and isinstance(state, OpaqueType):
                 methods.update(folding_methods(state, initial, appliers))
@@ -246,6 +268,7 @@ class System:
                     idle_timeout_ms=options.idle_timeout_ms,
                     appliers=appliers,
                     folding=folding,
+                    was=was,
                 )
             return actor_class
 
@@ -259,6 +282,16 @@ def _checked_name(what: str, name: str) -> str:
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise DefinitionError(f"{what}: expected a name of 1 to 255 characters without slash, got {name!r:.64}")
     return name
+
+
+def _check_renames(where: str, what: str, earlier: Mapping[str, tuple[str, ...]]) -> None:
+    """Checks that each name belongs to one actor or action. `earlier` has the `was=` of each declared name."""
+    taken = set(earlier)
+    for name, was in earlier.items():
+        for old in was:
+            if _checked_name(f"{what} {name!r}: was", old) in taken:
+                raise DefinitionError(f"{where}: the {what} {name!r} has was={old!r}, but that name is declared too")
+            taken.add(old)
 
 
 class _Options(NamedTuple):
@@ -373,6 +406,7 @@ def _actions_of(actor_class: type) -> Mapping[str, ActionSpec]:
             raise DefinitionError(f"{actor_class.__name__}: {error}") from None
     if not found:
         raise DefinitionError(f"{actor_class.__name__}: no action; mark its methods with @action")
+    _check_renames(actor_class.__name__, "action", {name: spec.was for name, spec in found.items()})
     return MappingProxyType(found)
 
 
@@ -418,6 +452,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         events=events,
         followed_as=marks.followed_as,
         is_in_order=marks.is_in_order,
+        was=marks.was,
     )
 
 

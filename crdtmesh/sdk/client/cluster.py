@@ -45,7 +45,7 @@ class ActorInfo:
     """An actor that some live node hosts; `nodes` names the nodes that have a host for it.
 
     `lost` names the nodes that had a host when they became unreachable. `schemas` is filled only if a host on the
-    queried node has reported them.
+    queried node has reported them. `other_names` also reach the actor, because it was renamed with `was=`.
     """
 
     system: str
@@ -56,6 +56,7 @@ class ActorInfo:
     times: tuple[ActionTimes, ...] = ()
     schemas: tuple[ActionSchema, ...] = ()
     lost: tuple[str, ...] = ()
+    other_names: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

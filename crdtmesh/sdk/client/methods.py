@@ -173,7 +173,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         type_url, payload = payloads.encode(argument)
         deadline = deadline_in(self.timeout if timeout is None else timeout, self._stream.loop)
         offered = await actors_of(self.unary, system, timeout)
-        nodes = next(((*each.nodes, *each.lost) for each in offered if each.name == (parent or actor)), ())
+        named = (each for each in offered if (parent or actor) in (each.name, *each.other_names))
+        nodes = next(((*each.nodes, *each.lost) for each in named), ())
         if not nodes:
             hint = "" if parent else "; if it is an instance, name its template as parent"
             raise UnknownActor(f"no node has a host of actor {system}/{parent or actor}{hint}", outcome="not_applied")

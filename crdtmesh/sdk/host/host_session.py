@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import os
 import platform
 from collections.abc import Callable
 from typing import Any, Final
@@ -31,7 +32,16 @@ from crdtmesh.version import __version__
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2_grpc
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
-from crdtmesh.wire.tags import CRON_TAG, FOLLOWS_TAG, HANDLERS_TAG, IN_ORDER_TAG, LIMITS_TAG, RETRY_TAG
+from crdtmesh.wire.tags import (
+    CRON_TAG,
+    FOLLOWS_TAG,
+    HANDLERS_TAG,
+    IN_ORDER_TAG,
+    LIMITS_TAG,
+    NODE_PID_VARIABLE,
+    RETRY_TAG,
+    WAS_TAG,
+)
 
 TURNS_OPEN_MAX: Final = 16_384
 """The host stops reading the stream above this number of unanswered turns.
@@ -140,7 +150,8 @@ class HostSession:
         self._finish(None)
 
     async def _register(self) -> None:
-        await self._call.write(pb.HostBatch(register=registration(self._system), schemas=action_schemas(self._system)))
+        request, node_pid = registration(self._system), int(os.environ.get(NODE_PID_VARIABLE, "0"))
+        await self._call.write(pb.HostBatch(register=request, schemas=action_schemas(self._system), node_pid=node_pid))
         first = await self._call.read()
         if first is grpc.aio.EOF or not first.HasField("registered"):
             raise StreamError("expected an answer to the registration, got none")
@@ -150,6 +161,10 @@ class HostSession:
             raise Contradicted(status.message[:500])
         if status.status != protocol_pb2.OK:
             raise RegistrationRefused(f"the node refused the actors of {self._system.name!r}: {status.message:.500}")
+        declared = request.actor_system.registry.actors.values()
+        if not first.knows_renames and any(WAS_TAG in actor.metadata.tags for actor in declared):
+            # An older node would run the actor with an empty state.
+            raise RegistrationRefused(f"the actors of {self._system.name!r}: was= needs version 0.3.0 on all nodes")
         self._calls.run = first.node
         self.is_registered = True
         self._on_registered()
@@ -310,6 +325,9 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     retries = {item.name: item.retry.policy for item in spec.actions.values() if item.retry is not None}
     if retries:
         actor.metadata.tags[RETRY_TAG] = policies_text(retries)
+    renamed = {item.name: item.was for item in spec.actions.values() if item.was}
+    if spec.was or renamed:
+        actor.metadata.tags[WAS_TAG] = json.dumps({"actor": spec.was, "actions": renamed})
     if channels or actor.timer_actions or spec.settings:
         # `SetInParent` marks the metadata as present even if it is empty. The node activates actors with metadata at
         # registration, which starts their timers.

@@ -24,6 +24,13 @@ export interface ActorOptions {
   /** Makes it a template, whose instances have names and states of their own. */
   template?: boolean
   /**
+   * Earlier names of the actor. It keeps its state, instances, timers and queued work, and callers may use any of its
+   * names, even after a rollback.
+   */
+  was?: string | string[]
+  /** Earlier names of actions, which keep working for callers and for queued work: `{ put: 'add' }`. */
+  actionsWere?: Record<string, string | string[]>
+  /**
    * Actions that the node calls periodically, without an argument, once the actor is active, with their periods in
    * seconds: `{ tick: 0.5 }`. A call is skipped while the previous call is still running.
    */
@@ -74,6 +81,7 @@ export function actor<S extends AnyState>(
     ...Object.keys(schemas),
     ...Object.keys(retries),
     ...Object.keys(limits),
+    ...Object.keys(options.actionsWere ?? {}),
   ]) {
     if (!Object.hasOwn(handlers, action)) throw new TypeError(`actor ${name} has no action ${JSON.stringify(action)}`)
   }
@@ -101,6 +109,13 @@ export function actor<S extends AnyState>(
     }
   }
   return { name, State, handlers, options }
+}
+
+/** Returns the value of the tag `crdtmesh.was`; empty if the actor renames nothing. */
+export function wasTag({ was = [], actionsWere = {} }: ActorOptions): string {
+  const actions = Object.entries(actionsWere).map(([action, names]) => [action, [names].flat()])
+  if (was.length === 0 && actions.length === 0) return ''
+  return JSON.stringify({ actor: [was].flat(), actions: Object.fromEntries(actions) })
 }
 
 export function stateType(state: AnyState): string {

@@ -1,7 +1,7 @@
 /** The actor host: a stream on which a node sends turns, and which is reopened if it breaks. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { create, toBinary } from '@bufbuild/protobuf'
-import { type Hosted, stateType } from './actors.js'
+import { type Hosted, stateType, wasTag } from './actors.js'
 import { Backoff } from './backoff.js'
 import type { Connection } from './connection.js'
 import { type MeshError, notApplied } from './errors.js'
@@ -129,6 +129,12 @@ export class Host {
         stream.cancel()
         return
       }
+      if (registered && !batch.knowsRenames && this.actors.some(({ options }) => wasTag(options))) {
+        // An older node would run the actor with an empty state.
+        refusal = notApplied('refused', `the actors of ${this.system}: renaming needs version 0.3.0 on all nodes`)
+        stream.cancel()
+        return
+      }
       if (registered) {
         isTaken = this.#wasAccepted = true
         this.#accept()
@@ -150,6 +156,7 @@ export class Host {
   #registration() {
     const actors = this.actors.map(({ name, State, handlers, options }) => {
       const { template = false, timers = {}, listens = {} } = options
+      const was = wasTag(options)
       const kind = template ? Kind.UNNAMED : Kind.NAMED
       const type = stateType(new State())
       return {
@@ -161,7 +168,7 @@ export class Host {
           seconds: Math.round(period * 1_000), // milliseconds, despite the name in Spawn's protocol
         })),
         // The node activates an actor with metadata at registration, so that its timers run.
-        ...((options.timers || options.crons || options.listens || options.retries || options.limits) && {
+        ...((options.timers || options.crons || options.listens || options.retries || options.limits || was) && {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),
             tags: {
@@ -169,6 +176,7 @@ export class Host {
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),
               ...(options.crons && { 'crdtmesh.cron': cronTag(options.crons) }),
+              ...(was && { 'crdtmesh.was': was }),
             },
           },
         }),

@@ -135,7 +135,7 @@ export class Mesh implements Transport {
     const [system, name] = split(path)
     const until = performance.now() + this.timeoutOf(options)
     const { actors } = await this.ask(Actors.method.list, { system }, options)
-    const found = actors.find(({ id }) => id?.name === (options.template ?? name))
+    const found = actors.find(({ id, otherNames }) => [id?.name, ...otherNames].includes(options.template ?? name))
     const nodes = [...(found?.nodes ?? []), ...(found?.lost ?? [])]
     if (!nodes.length) throw notApplied('unknown_actor', `no node has a host of actor ${path}`)
     const actor = { system, name, parent: options.template ?? '' }

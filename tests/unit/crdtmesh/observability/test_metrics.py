@@ -35,7 +35,7 @@ def test_current_values_are_gauges() -> None:
 
     assert 2 == found["crdtmesh_nodes", "alive"]
     assert (3, 1) == (found["crdtmesh_gossip_members", "alive"], found["crdtmesh_gossip_members", "suspect"])
-    assert (2, 1, 7, 40, 1, 0.25) == tuple(
+    assert (2, 1, 7, 40, 1, 0, 0.25) == tuple(
         found[f"crdtmesh_{name}",]
         for name in (
             "link_peers",
@@ -43,6 +43,7 @@ def test_current_values_are_gauges() -> None:
             "actor_active",
             "replication_entries",
             "node_ready",
+            "application_down",
             "loop_stall_worst_seconds",
         )
     )

@@ -1,0 +1,106 @@
+"""`Actors.CheckRelease`: a trial registration, and the stored data that the release would have to read."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
+from typing import Final
+
+from crdtmesh.edge.adapters.registration import definitions_from
+from crdtmesh.edge.grpc_api.context import Context
+from crdtmesh.edge.grpc_api.pubsub import is_subscription
+from crdtmesh.engine.engine import Engine
+from crdtmesh.replication.state.entry import EntryView
+from crdtmesh.runtime.address import ActorAddress, address_of
+from crdtmesh.runtime.definition import OPAQUE_TYPE, STATE_TYPE_PREFIX, ActorDefinition
+from crdtmesh.runtime.errors import RegistrationRefused
+from crdtmesh.runtime.registry.host_names import HostNames
+from crdtmesh.runtime.runtime import Runtime
+from crdtmesh.runtime.state.opaque_state import from_plain
+from crdtmesh.wire.gen.crdtmesh.v1.actors_pb2 import ReleasePage, StoredItem
+from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
+
+# The entries and tasks that are examined without yielding to the event loop. They take a few milliseconds.
+PAGE_ITEMS: Final = 256
+# A page is sent once it has this size, so it stays below the message limit even if it ends with the largest value.
+PAGE_BYTES: Final = 512 * 1024
+
+
+async def check_release(engine: Engine, request: protocol_pb2.RegistrationRequest, context: Context) -> None:
+    """Writes the refusals, and then all states and queued work of the request's system."""
+    runtime, system = engine.woken(), request.actor_system.name
+    try:
+        declared = definitions_from(request)
+        names = runtime.renames.plan(declared).names
+    except RegistrationRefused as error:
+        # Without the release's names, stored data cannot be matched with its classes.
+        await context.write(ReleasePage(refusals=[str(error)]))
+        return
+    page, size_bytes = ReleasePage(refusals=list(_refusals(runtime, declared))), 0
+    for count, item in enumerate(chain(_states(engine, system, names), _work(runtime, system, names)), 1):
+        if item is not None:
+            page.items.append(item)
+            size_bytes += item.ByteSize()
+        if size_bytes >= PAGE_BYTES or count % PAGE_ITEMS == 0:
+            await context.write(page)
+            await asyncio.sleep(0)
+            page, size_bytes = ReleasePage(), 0
+    await context.write(page)
+
+
+def _refusals(runtime: Runtime, declared: Sequence[ActorDefinition]) -> Iterator[str]:
+    """Tries each definition alone, because a registration reports only its first problem."""
+    for definition in declared:
+        try:
+            runtime.check_registration(None, [definition])
+        except RegistrationRefused as error:
+            yield str(error)
+
+
+def _states(engine: Engine, system: str, names: HostNames) -> Iterator[StoredItem | None]:
+    """Yields an item for each entry of a system, or None if the entry is not an actor's state."""
+    after = ("", "")
+    while keys := [view.key for view in islice(engine.replica.entries(system, "", after), PAGE_ITEMS)]:
+        after = keys[-1].key, keys[-1].type_name
+        for key in keys:
+            view = engine.replica.read(key)
+            yield None if view is None else _state(engine, view, names)
+
+
+def _state(engine: Engine, view: EntryView, names: HostNames) -> StoredItem | None:
+    system, key, type_name = view.key
+    actor, instances = address_of(system, key), engine.runtime.instances
+    item = StoredItem(kind="state", actor=_id(names.actor(actor)))
+    if type_name == OPAQUE_TYPE and (state := from_plain(view.value())).type_url:
+        item.value.type_url, item.value.value = state.type_url, state.data
+        return item
+    # Clients write CRDTs too, and an opaque state has its revisions under the same key.
+    running = instances.described(actor)
+    if running is None:
+        has_opaque_state = type_name != OPAQUE_TYPE and OPAQUE_TYPE in engine.replica.types_of(system, key)
+        is_state = not has_opaque_state and (
+            instances.is_recorded(actor) or instances.remote_offers.ever_offered(actor)
+        )
+    else:
+        is_state = running.state_type == STATE_TYPE_PREFIX + type_name
+    item.data_type = type_name
+    return item if is_state else None
+
+
+def _work(runtime: Runtime, system: str, names: HostNames) -> Iterator[StoredItem | None]:
+    """Yields an item for each task, or None if no actor of the system runs it."""
+    instances = runtime.instances
+    for task in runtime.pending_work():
+        actor = instances.resolve(task.actor)
+        if actor.system != system or not actor.name or is_subscription(actor):
+            yield None
+            continue
+        action = names.action(actor, instances.aliases.action(actor, task.action))
+        item = StoredItem(kind=task.about.kind, actor=_id(names.actor(actor)), action=action)
+        item.value.type_url, item.value.value = task.type_url, task.payload
+        yield item
+
+
+def _id(actor: ActorAddress) -> actor_pb2.ActorId:
+    return actor_pb2.ActorId(system=actor.system, name=actor.name, parent=actor.parent)
