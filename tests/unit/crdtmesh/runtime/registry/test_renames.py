@@ -10,7 +10,7 @@ from crdtmesh.runtime.definition import Follow, Kind
 from crdtmesh.runtime.errors import DefinitionConflict, RegistrationRefused
 from crdtmesh.runtime.events import DefinitionsConflict
 from crdtmesh.runtime.messages import CallExtra
-from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, SYSTEM, Node, definition, deliver, link
+from tests.unit.crdtmesh.runtime.mesh import ECHO, STOCK, STOCK_KEY, SYSTEM, Node, definition
 
 INVENTORY = ActorAddress(SYSTEM, "inventory")
 OLD = definition(STOCK, "PNCounter")
