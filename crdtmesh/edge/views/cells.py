@@ -5,8 +5,11 @@ from __future__ import annotations
 import base64
 import json
 import math
+import re
 import sqlite3
 from array import array
+from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -17,7 +20,9 @@ from crdtmesh.common.sqlite_values import scalar_cell
 
 _F: Final = FieldDescriptor
 
-TIME_COLUMN: Final = "TEXT COLLATE crdtmesh_time"
+TIME_COLLATION: Final = "COLLATE crdtmesh_time"
+
+TIME_COLUMN: Final = f"TEXT {TIME_COLLATION}"
 """The type of a column of RFC 3339 timestamps; see `add_collations`."""
 
 # The types of columns, by the C++ type of a scalar or by the name of a message.
@@ -47,7 +52,9 @@ _NATIVE: Final[dict[int, type]] = {
 }
 
 _FLOAT_MAX: Final = float.fromhex("0x1.fffffep127")
-_SECONDS_END: Final = len("2026-01-02T03:04:05")
+
+# The formats of protobuf and of SQLite's date functions: day, minute, second, fraction and offset.
+_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(\.\d+)? ?(?:Z|([+-]\d\d(?::?\d\d)?))?)?")
 
 
 def column_type(field: FieldDescriptor) -> str:
@@ -70,10 +77,23 @@ def _compare(a: Any, b: Any) -> int:
 
 
 def _compare_times(a: str, b: str) -> int:
-    """Compares timestamps whose fractions may differ in length. As plain text, `05.5Z` would sort before `05Z`."""
-    if a[:_SECONDS_END] != b[:_SECONDS_END]:
-        return -1 if a < b else 1
-    return _compare(a[_SECONDS_END:].rstrip("Z0."), b[_SECONDS_END:].rstrip("Z0."))
+    """Compares timestamps by value. As plain text, `05.5Z` would sort before `05Z`, and `T` after SQLite's space."""
+    if len(a) == len(b) and a[10:11] == b[10:11] and a[-1:] == b[-1:] == "Z":  # two stored values, when sorting
+        return _compare(a, b)
+    return _compare(_time_key(a), _time_key(b))
+
+
+def _time_key(text: str) -> str:
+    """Returns a timestamp in UTC, in a format that sorts as text. Other text, such as `2027`, is left as it is."""
+    match = _TIME.fullmatch(text)
+    if match is None:
+        return text
+    day, minute, second, fraction, offset = match.groups("")
+    key = f"{day}T{minute or '00:00'}{second or ':00'}"
+    if offset:
+        with suppress(ValueError, OverflowError):
+            key = datetime.fromisoformat(key + offset).astimezone(UTC).replace(tzinfo=None).isoformat()
+    return key + fraction.rstrip("0.")
 
 
 def _duration_key(text: str) -> tuple[int, str]:

@@ -93,6 +93,10 @@ class Database:
                 table.remove(row_id)
         self._connection.execute("COMMIT")
 
+    def problems(self) -> list[tuple[str, str]]:
+        """Returns the actor and the description of each problem of a table; see `Table.problems`."""
+        return [(actor, problem) for actor, table in self._tables.items() for problem in table.problems()]
+
     def query(
         self, view_name: tuple[str, str], request: tuple[str, bytes], page: tuple[int, int], deadline_s: float
     ) -> bytes:
@@ -109,9 +113,6 @@ class Database:
             OutOfTime: the deadline passed.
         """
         view = self._views[view_name]
-        for actor in view.reads:
-            for reason in self._tables[actor].unreadable.values():
-                raise QueryFailed("HANDLER_ERROR", f"the table of {actor} is incomplete, because {reason}")
         method = self._pool.FindMethodByName(view.method)
         try:
             message = parse_message(method.input_type, *request)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import sqlite3
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
@@ -12,6 +11,8 @@ from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor, Servic
 from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.sqlite_values import only_reads
+from crdtmesh.edge.views import dialect
+from crdtmesh.edge.views.dialect import TOKEN
 from crdtmesh.edge.views.schema import LIMIT_PARAMETER, OFFSET_PARAMETER, Table, TableSpec, ViewSpec, snake_case
 from crdtmesh.errors import ConfigError
 from crdtmesh.runtime.definition import Kind
@@ -20,9 +21,6 @@ VIEW_OPTION: Final = "spawn.actors.view"
 
 PAGE_SIZE_DEFAULT: Final = 10
 """The default page size, as in Spawn."""
-
-# What is needed to find a LIMIT outside of parentheses: comments, literals, quoted names, words and other characters.
-_TOKEN: Final = re.compile(r"""--[^\n]*|/\*.*?(?:\*/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|[:@$.]?\w+|\S""", re.DOTALL)
 
 OptionOf = Callable[[ServiceDescriptor | MethodDescriptor | FieldDescriptor, str], Any]
 
@@ -102,6 +100,7 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     if option.page_size < 0:
         raise invalid(f"page_size must not be negative, got {option.page_size}")
     sql, is_paged = paged(option.query)
+    sql = dialect.adapted(sql, _kinds(method, ()))
     read: set[str] = set()
 
     def authorize(action: int, name: str | None, *_: str | None) -> int:
@@ -112,16 +111,20 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     parameters = _Parameters()
     database.set_authorizer(authorize)
     try:
-        if (_TOKEN.findall(_without_comments(sql)) or [""])[0].upper() not in ("SELECT", "WITH", "VALUES"):
+        if (TOKEN.findall(_without_comments(sql)) or [""])[0].upper() not in ("SELECT", "WITH", "VALUES"):
             raise invalid("its query must be a SELECT")
         database.execute(f"EXPLAIN {sql}", parameters).close()
     except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
         hint = f"; the tables are {', '.join(table.name for table in tables)}" if "no such table" in str(error) else ""
+        if "no such column" in str(error) and '"' in option.query:
+            hint = "; double quotes are for names, and single quotes for text"
         raise invalid(f"SQLite cannot compile its query as a read-only statement: {error}{hint}") from None
     fields = {name: field.name for field in method.input_type.fields for name in (snake_case(field.name), field.name)}
     names = [name for name in parameters if name not in (LIMIT_PARAMETER, OFFSET_PARAMETER)]
     if missing := [name for name in names if name not in fields]:
         raise invalid(f"its query has the parameter :{missing[0]}, but {method.input_type.full_name} has no such field")
+    if problem := dialect.mismatch(sql, _kinds(method, [table for table in tables if table.name in read])):
+        raise invalid(problem)
     return ViewSpec(
         *(method.containing_service.name, method.name, method.full_name, sql),
         parameters=tuple((name, fields[name]) for name in names),
@@ -131,14 +134,30 @@ def _view(database: sqlite3.Connection, tables: Sequence[TableSpec], method: Met
     )
 
 
+def _kinds(method: MethodDescriptor, tables: Sequence[TableSpec]) -> dict[str, dialect.Kind]:
+    """Returns the types of a view's parameters and of these tables' columns. A name with two types has none."""
+    kinds = {
+        f":{name}": dialect.kind_of(field)
+        for field in method.input_type.fields
+        for name in (snake_case(field.name), field.name.lower())
+    }
+    for table in tables:
+        fields = method.containing_service.file.pool.FindMessageTypeByName(table.state_type).fields
+        columns = {"created_at": dialect.TIME, "updated_at": dialect.TIME}
+        columns |= {snake_case(field.name): dialect.kind_of(field) for field in fields}
+        for name, kind in columns.items():
+            kinds[name] = kind if kinds.get(name, kind) == kind else dialect.UNKNOWN
+    return kinds
+
+
 def _without_comments(sql: str) -> str:
-    return _TOKEN.sub(lambda token: " " if token[0].startswith(("--", "/*")) else token[0], sql)
+    return TOKEN.sub(lambda token: " " if token[0].startswith(("--", "/*")) else token[0], sql)
 
 
 def paged(query: str) -> tuple[str, bool]:
     """Appends LIMIT and OFFSET to a query that has no LIMIT outside of parentheses. Also returns whether it did."""
     sql, depth = _without_comments(query).rstrip("; \t\r\n"), 0
-    for token in _TOKEN.findall(sql):
+    for token in TOKEN.findall(sql):
         depth += (token == "(") - (token == ")")  # noqa: S105 - not a password
         if not depth and token.upper() == "LIMIT":  # SQLite has no OFFSET without it
             return sql, False

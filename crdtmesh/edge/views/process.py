@@ -7,6 +7,7 @@ Messages are msgpack arrays on standard input and output:
     in    [QUERY, number, actor, action, type URL, bytes, page, size]
     in    [LOADED]                                                     answered with number 0
     out   [number, name of the error code or "", response or message]
+    out   [PROBLEMS, "", problems]                                     when `Database.problems` has changed
 
 A query first runs in this process. If it takes longer than QUICK_S, it starts again in a forked process, which has a
 copy-on-write snapshot of the tables. A slow query therefore delays neither other queries nor changes of rows, and it
@@ -30,6 +31,7 @@ from crdtmesh.edge.views.schema import TableSpec, ViewSpec
 ROWS: Final = 0
 QUERY: Final = 1
 LOADED: Final = 2
+PROBLEMS: Final = -1
 
 QUERY_S_MAX: Final = 5.0
 """The time limit of a query, including its wait for a free process."""
@@ -70,6 +72,7 @@ class Server:
         self._selector = selectors.DefaultSelector()
         self._database: Database | None = None
         self._waiting: deque[_Query] = deque()
+        self._problems: list[tuple[str, str]] = []
         self._forks: dict[int, _Fork] = {}
         self._slow_until_s: dict[tuple[str, str], float] = {}
 
@@ -96,6 +99,9 @@ class Server:
             self._database = Database(files, [TableSpec(*each) for each in tables], [ViewSpec(*each) for each in views])
         elif message[0] == ROWS:
             self._database.change(message[1], message[3], is_cleared=message[2])
+            if (problems := self._database.problems()) != self._problems:
+                self._problems = problems
+                self._send(self._sink, _packed(PROBLEMS, "", problems))
         elif message[0] == LOADED:
             self._send(self._sink, _packed(0, "", b""))
         else:
@@ -175,7 +181,7 @@ class Server:
             rest = rest[os.write(descriptor, rest) :]
 
 
-def _packed(number: int, code: str, content: bytes | str) -> bytes:
+def _packed(number: int, code: str, content: bytes | str | list[tuple[str, str]]) -> bytes:
     return bytes(msgpack.packb((number, code, content), unicode_errors="replace"))
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 import sqlite3
+import sys
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pool import DescriptorPool
@@ -14,7 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from crdtmesh.common.sqlite_values import quoted
-from crdtmesh.edge.views.cells import TIME_COLUMN, add_collations, cell_of, column_type
+from crdtmesh.edge.views.cells import TIME_COLUMN, add_collations, cell_of, column_type, row_key
 from crdtmesh.wire import payloads
 
 CONVERSION_ERRORS: Final = (ArithmeticError, DecodeError, Error, RecursionError, SystemError, TypeError, ValueError)
@@ -94,6 +96,44 @@ def parse_message(kind: Descriptor, type_url: str, data: bytes) -> Message:
     return message
 
 
+def key_in(kind: Descriptor, key_field: str, type_url: str, data: bytes) -> Any:
+    """Returns the key of a state's row. Other fields of a JSON state may be invalid, so a correction finds its row.
+
+    Raises:
+        DecodeError, ParseError, ValueError: the key cannot be read.
+    """
+    field = kind.fields_by_name[key_field]
+    if payloads.is_json(type_url) and isinstance(document := payloads.decode(type_url, data), dict):
+        only_key = {name: value for name, value in document.items() if name in (field.name, field.json_name)}
+        type_url, data = payloads.encode(only_key)
+    return row_key(parse_message(kind, type_url, data), field)
+
+
+def _renamed_field(kind: Descriptor, document: Any) -> str:
+    """Describes a JSON object that has an unknown field and lacks a declared field, or returns "".
+
+    Either alone is harmless: a state may have private fields, and may leave out defaults.
+    """
+    if isinstance(document, list):
+        return next(filter(None, (_renamed_field(kind, each) for each in document)), "")
+    if not isinstance(document, dict) or kind.full_name.startswith("google.protobuf."):
+        return ""
+    if kind.GetOptions().map_entry:
+        values = kind.fields_by_name["value"].message_type
+        return "" if values is None else _renamed_field(values, list(document.values()))
+    unknown, absent = dict(document), []
+    for field in kind.fields:
+        name = field.name if field.name in document else field.json_name
+        value = unknown.pop(name, None)
+        if name not in document:
+            absent.append(field.name)
+        elif field.message_type is not None and (nested := _renamed_field(field.message_type, value)):
+            return nested
+    if not (unknown and absent):
+        return ""
+    return f"{kind.full_name} declares {', '.join(absent):.100}, but the stored state has {', '.join(unknown):.100}"
+
+
 class Table:
     """A projection's table in a database. Its columns are the state's fields, `created_at` and `updated_at`.
 
@@ -101,6 +141,7 @@ class Table:
 
     Attributes:
         unreadable: by row id, why a state could not be converted.
+        outdated: by row id, which fields of a JSON state seem to have been renamed since it was stored.
 
     Raises:
         sqlite3.Error: the table cannot be created.
@@ -125,7 +166,26 @@ class Table:
         # The rowid is the serial number, so that a query without ORDER BY has the same order on all nodes.
         self._serials: dict[str, int] = {}
         self._ids: dict[int, str] = {}
+        self._key_field = spec.key_field
         self.unreadable: dict[str, str] = {}
+        self.outdated: dict[str, str] = {}
+
+    def problems(self) -> list[str]:
+        """Describes the rows that views leave out or may misread, with the first row of each kind as an example."""
+        found = []
+        if self.unreadable:
+            example = next(iter(self.unreadable.values()))
+            found.append(f"views leave out {len(self.unreadable):,} of its rows ({example})")
+        if self.outdated:
+            example = next(iter(self.outdated.values()))
+            found.append(f"views read default values in {len(self.outdated):,} of its rows ({example})")
+        return found
+
+    def _describe(self, type_url: str, data: bytes) -> str:
+        if self._key_field:
+            with suppress(*CONVERSION_ERRORS):
+                return f"the state with {self._key_field} {key_in(self._kind, self._key_field, type_url, data)!r:.64}"
+        return "a state"
 
     def put(self, row_id: str, serial: int, times_ms: tuple[int, int], type_url: str, data: bytes) -> None:
         """Inserts or replaces a row. `times_ms` says when it was created and updated.
@@ -137,8 +197,11 @@ class Table:
             state = parse_message(self._kind, type_url, data)
             cells = [cell_of(state, field) for field in self._fields]
         except CONVERSION_ERRORS as error:
-            self.unreadable[row_id] = f"a state is not a {self._kind.full_name}: {error!s:.200}"
+            reason = f"is not a {self._kind.full_name}: {error!s:.200}"
+            self.unreadable[row_id] = f"{self._describe(type_url, data)} {reason}"
             return
+        if payloads.is_json(type_url) and (renamed := _renamed_field(self._kind, payloads.decode(type_url, data))):
+            self.outdated[row_id] = sys.intern(renamed)
         extra = {"id": serial, "created_at": _timestamp(times_ms[0]), "updated_at": _timestamp(times_ms[1])}
         self._database.execute(self._put, (serial, *cells, *map(extra.get, self._extra)))
         # A row whose write did not take effect may have had this serial number.
@@ -148,6 +211,7 @@ class Table:
     def remove(self, row_id: str) -> None:
         """Removes a row, if it exists."""
         self.unreadable.pop(row_id, None)
+        self.outdated.pop(row_id, None)
         if (serial := self._serials.pop(row_id, None)) is not None:
             del self._ids[serial]
             self._database.execute(f"DELETE FROM {self._name} WHERE _rowid_ = ?", (serial,))  # noqa: S608
@@ -155,7 +219,7 @@ class Table:
     def clear(self) -> None:
         """Removes all rows."""
         self._database.execute(f"DELETE FROM {self._name}")  # noqa: S608
-        self._serials, self._ids, self.unreadable = {}, {}, {}
+        self._serials, self._ids, self.unreadable, self.outdated = {}, {}, {}, {}
 
 
 def _timestamp(unix_ms: int) -> str:

@@ -18,10 +18,9 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from crdtmesh.common.call_metadata import HEADERS_METADATA
 from crdtmesh.edge.views import process
-from crdtmesh.edge.views.cells import row_key
 from crdtmesh.edge.views.declarations import Declarations
 from crdtmesh.edge.views.feed import TableFeed
-from crdtmesh.edge.views.schema import CONVERSION_ERRORS, parse_message
+from crdtmesh.edge.views.schema import CONVERSION_ERRORS, key_in
 from crdtmesh.engine.engine import Engine
 from crdtmesh.observability import logs
 from crdtmesh.replication.outputs import EntryKey
@@ -66,6 +65,7 @@ class Views:
         self._child: asyncio.subprocess.Process | None = None
         self._is_loaded = False
         self._waits_until_s = 0.0
+        self._problems: list[tuple[str, str]] = []
         self._held: list[tuple[int, CallTuple]] = []
         # By turn: the type URL of the response, and when the query was sent.
         self._sent: dict[int, tuple[str, float]] = {}
@@ -105,6 +105,12 @@ class Views:
             for actor in actors
             if self._engine.runtime.views.is_partial(actor)
         ]
+        for name, problem in self._problems:
+            actor = ActorAddress(self._system, name)
+            found.append(
+                f"the table of {actor} does not fit its contract: {problem}; store these rows again, or correct the "
+                f"projection and run crdtmesh actors rebuild {actor}"
+            )
         reason = self._unavailable() if actors and time.monotonic() > self._waits_until_s else ""
         return [*found, f"views are unavailable: {reason}"] if reason else found
 
@@ -148,6 +154,7 @@ class Views:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             self._child, self._is_loaded, self._feeds = None, False, {}
+            self._problems = []
             for task in tasks:
                 task.cancel()
             with contextlib.suppress(ProcessLookupError):
@@ -178,6 +185,9 @@ class Views:
         while data := await child.stdout.read(256 * 1024):
             messages.feed(data)
             for number, code, content in messages:
+                if number == process.PROBLEMS:
+                    self._problems = content
+                    continue
                 if not number:
                     self._is_loaded = not self._redeclared.is_set()
                     self._release_held()
@@ -276,7 +286,7 @@ def _page_of(metadata: Mapping[str, str]) -> tuple[int, int] | str:
 def _key_reader(kind: Descriptor, key_field: str) -> Callable[[str, bytes], bytes]:
     def key_of(type_url: str, data: bytes) -> bytes:
         try:
-            key = row_key(parse_message(kind, type_url, data), kind.fields_by_name[key_field])
+            key = key_in(kind, key_field, type_url, data)
         except CONVERSION_ERRORS:
             return b""  # the query process reports such a state
         return bytes(msgpack.packb(key))

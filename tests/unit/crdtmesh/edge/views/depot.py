@@ -17,7 +17,7 @@ message Item {
   string name = 3; Size size = 4; Place place = 5; repeated string tags = 6; optional int32 limit = 7;
   bool inStock = 8; bytes code = 9; uint64 big = 10; float weight = 11; google.protobuf.Timestamp due = 12;
 }
-message Ask { string sku = 1; int32 least = 2; Size size = 3; }
+message Ask { string sku = 1; int32 least = 2; Size size = 3; repeated string skus = 4; }
 message Items { repeated Item items = 1; }
 message Total { int64 total = 1; google.protobuf.Timestamp created_at = 2; }
 message Totals { repeated Total totals = 1; }

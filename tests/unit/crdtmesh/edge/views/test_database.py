@@ -9,6 +9,7 @@ from google.protobuf.json_format import MessageToDict
 
 from crdtmesh.edge.views.database import Database, OutOfTime, QueryFailed
 from crdtmesh.edge.views.declarations import paged
+from crdtmesh.edge.views.schema import key_in
 from crdtmesh.errors import ConfigError
 from crdtmesh.wire import payloads
 from tests.unit.crdtmesh.edge.views.depot import compiled
@@ -28,6 +29,16 @@ FULL = {
     "weight": 0.1,
     "due": "2026-01-02T03:04:05Z",
 }
+
+# Conditions that are true for FULL and for no other row.
+CONDITIONS = [
+    "due < datetime('2026-01-02 03:04:00', '+10 minutes')",
+    "due = '2026-01-02 04:04:05.0+01:00'",
+    "coalesce(due, updated_at) = datetime('2026-01-02T03:04:05')",
+    "due BETWEEN date('2026-01-02') AND '2026-01-02 03:05' AND updated_at < CURRENT_TIMESTAMP",
+    "unixepoch(due) > 5 AND tags != '[]' AND stock_list.size IN ('LARGE') AND tags ->> 0 = 'x'",
+    r"stock_list.\"count\" = 7",
+]
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +65,8 @@ def files(tmp_path_factory):
         Many=f"{COUNTING} SELECT i AS count FROM n LIMIT -1",
         Large="SELECT zeroblob(2000000) AS code",
         Misfit="SELECT 'many' AS count",
+        Listed="SELECT sku FROM stock_list WHERE :skus IS NULL OR sku IN (:skus)",
+        **{f"Where{at}": f"SELECT sku FROM stock_list WHERE {each}" for at, each in enumerate(CONDITIONS)},
     )
 
 
@@ -130,12 +143,38 @@ def test_query_is_interrupted_at_its_deadline(ask):
         ask("Endless", seconds=0.01)
 
 
-def test_views_fail_while_a_state_has_another_type(ask):
-    ask.database.change("StockList", [("bad", 99, 99, 0, 0, "x/other.Thing", b"")], is_cleared=False)
-    with pytest.raises(QueryFailed, match=r"incomplete.*other\.Thing"):
-        ask("One")
-    ask.database.change("StockList", [("bad",), ("1",)], is_cleared=False)
-    assert [] == ask("One", {"sku": "full"})
+@pytest.mark.parametrize("number", range(len(CONDITIONS)), ids=CONDITIONS)
+def test_condition_compares_by_value(ask, number):
+    assert [{"sku": "full"}] == ask(f"Where{number}")
+
+
+def test_repeated_parameter_is_a_list_and_null_if_it_is_empty(ask):
+    assert [{"sku": "full"}, {"sku": "s11"}] == ask("Listed", {"skus": ["full", "s11", "none"]})
+    assert 10 == len(ask("Listed"))
+
+
+def store(ask, state):
+    ask.database.change("StockList", [("new", 99, 99, 0, 0, *payloads.encode(state))], is_cleared=False)
+
+
+def test_bad_row_affects_only_itself_and_is_reported_until_it_is_corrected(ask, files):
+    bad = {"sku": "milk", "due": "2026-01-01T12:00:00"}
+    assert "milk" == key_in(files.pool.FindMessageTypeByName("depot.Item"), "sku", *payloads.encode(bad))
+    store(ask, bad)
+    assert [FULL] == ask("One", {"sku": "full"})
+    ((_, problem),) = ask.database.problems()
+    assert "leave out 1 of its rows (the state with sku 'milk'" in problem
+    store(ask, {"sku": "milk"})
+    assert [] == ask.database.problems()
+    assert [{"sku": "milk"}] == ask("One", {"sku": "milk"})
+
+
+@pytest.mark.parametrize(
+    ("state", "count"), [({"amount": 7}, 1), (FULL | {"place": {"row": "A"}}, 1), (FULL | {"private": 1}, 0)]
+)
+def test_renamed_field_is_reported_but_a_private_field_is_not(ask, state, count):
+    store(ask, state)
+    assert count == len(ask.database.problems())
 
 
 @pytest.mark.parametrize(
@@ -147,6 +186,12 @@ def test_views_fail_while_a_state_has_another_type(ask):
         ("DELETE FROM stock_list", "must be a SELECT"),
         ("WITH t AS (SELECT 1) INSERT INTO stock_list (sku) SELECT * FROM t", "not authorized"),
         ("", "must be a SELECT"),
+        (r"SELECT * FROM stock_list WHERE \"cuont\" > 1", "no such column: cuont"),
+        ("SELECT * FROM stock_list s WHERE s.due > unixepoch() - 60", "due, which is a timestamp"),
+        ("SELECT * FROM stock_list WHERE sku = :skus", "skus, which is a list"),
+        ("SELECT * FROM stock_list WHERE :sku IN (tags)", "tags, which is a list"),
+        ("SELECT * FROM stock_list WHERE size NOT IN ('SMALL', 'large')", "its values are"),
+        ("SELECT * FROM stock_list WHERE in_stock = 'true'", "without quotes"),
         ("SELECT :colour", "parameter :colour"),
         (("SELECT 1", "Items", "rows", 0), "map_to"),
     ],
