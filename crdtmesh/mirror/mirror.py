@@ -98,12 +98,16 @@ class Mirror:
         self._shown: dict[_Part, dict[Entry, bool]] = {}
         self._awaited: set[_Part] = set()
         self._actors: set[str] = set()
+        self._new_actors: set[str] = set()
         self._looked_s = -math.inf
         self._patience: float | None = None
         self._has_connected = False
         self._outages = 0
         self._tasks: set[asyncio.Task[object]] = set()
-        self._declared: set[str] = set()
+        self._watches: dict[_Part, asyncio.Task[object]] = {}
+        self._declared: dict[str, list[str]] = {}
+        # The type URLs of the protobuf states that were stored undecoded, because the node did not know their types.
+        self._undecoded: set[str] = set()
         self.waiting: Callable[[], None] = lambda: None
         self._journals = Journals(client, system, tables, start=self._start, lock=self._lock)
 
@@ -147,7 +151,8 @@ class Mirror:
 
     async def _fill(self) -> None:
         await self.whole.wait()
-        await self._retrying(self._read_actors)
+        await self._retrying(self._update_actors)
+        await self.whole.wait()
         await self._journals.are_read()
 
     async def _commit(self, is_whole: Callable[[], None]) -> None:
@@ -164,7 +169,7 @@ class Mirror:
             await asyncio.sleep(LOOK_INTERVAL_S)
             await self._journals.look_for_calls()
             with contextlib.suppress(*AWAY):
-                await self._read_actors()
+                await self._update_actors()
 
     async def _watching(self, end: Coroutine[Any, Any, object]) -> None:
         """Runs the watches until `end` has finished or a task has failed."""
@@ -200,7 +205,7 @@ class Mirror:
         """
         self._shown[part] = shown
         self._awaited.add(part)
-        self._start(self._split(part) if is_all else self._watch(part))
+        self._watches[part] = self._start(self._split(part) if is_all else self._watch(part))
 
     async def _watch(self, part: _Part) -> None:
         """Watches a part (a key or a key prefix), and splits it if it is too large.
@@ -305,15 +310,18 @@ class Mirror:
                 await self._lock()
                 self._remove(entry, shown.pop(entry))
             return
-        is_actor = shown.get(entry)
-        if is_actor is None:
-            is_actor = await self._is_actor(event.key)
-            self.entries += 1
-        shown[entry] = is_actor
+        if entry not in shown:
+            await self._look_up(event.key)
         value = event.value
         if type(value) in (list, tuple):
             value = await self._readable(value)
         await self._lock()
+        is_actor = event.key in self._actors
+        if entry not in shown:
+            self.entries += 1
+        elif shown[entry] != is_actor:
+            self.tables.remove(entry, is_actor=shown[entry])
+        shown[entry] = is_actor
         self.tables.put(entry, value, is_actor=is_actor)
         if event.type_name == _OPAQUE_TYPE and (is_actor or split_entry_key(event.key)[1]):
             self._journals.changed(event.key)
@@ -324,27 +332,39 @@ class Mirror:
         if entry[1] == _OPAQUE_TYPE:
             self._journals.deleted(entry[0])
 
-    async def _is_actor(self, key: str) -> bool:
-        """Returns whether an entry is the state of a named actor. Unknown keys trigger a rate-limited refresh."""
+    async def _look_up(self, key: str) -> None:
+        """Reads the declared actors again if a key may belong to a new named actor, at most once per interval."""
         if (
             key not in self._actors
             and not split_entry_key(key)[1]
             and time.monotonic() > self._looked_s + LOOK_INTERVAL_S
         ):
             await self._retrying(self._read_actors)
-        return key in self._actors
+
+    async def _update_actors(self) -> None:
+        """Reads the declared actors, and reads entries again that arrived before their host had declared them."""
+        await self._read_actors()
+        learned = {url for url in list(self._undecoded) if await self._decode(url, b"") is not None}
+        self._undecoded -= learned
+        new, self._new_actors = self._new_actors, set()
+        for part, shown in list(self._shown.items()):
+            if learned or (new and any(key in new and not is_actor for (key, _), is_actor in shown.items())):
+                self._watches[part].cancel()
+                self.whole.clear()
+                self._begin(part, shown)
 
     async def _read_actors(self) -> None:
         """Reads the declared actors, and creates the tables of those with a state."""
         self._looked_s = time.monotonic()
         found = await self._client.unary("Actors.List", actors_pb2.ListActorsRequest(system=self._system))
-        self._actors = {actor.id.name for actor in found.actors}
+        names = {actor.id.name for actor in found.actors}
+        self._new_actors |= names - self._actors
+        self._actors |= names  # an actor keeps its table while its host is away
         for actor in found.actors:
-            if actor.state_type and actor.id.name not in self._declared:
-                fields = await self._declared_fields(actor)
+            if actor.state_type and (fields := await self._declared_fields(actor)) != self._declared.get(actor.id.name):
                 await self._lock()
                 self.tables.declare(actor.id.name, fields)
-                self._declared.add(actor.id.name)
+                self._declared[actor.id.name] = fields
 
     async def _declared_fields(self, actor: actors_pb2.ActorInfo) -> list[str]:
         if actor.state_type.startswith(_REPLICATED):
@@ -365,5 +385,7 @@ class Mirror:
         match value:
             case [str(type_url), bytes(data), Mapping()] if "/" in type_url:
                 found = await self._decode(type_url, data)
+                if found is None and await self._decode(type_url, b"") is None:
+                    self._undecoded.add(type_url)
                 return value if found is None else found
         return value

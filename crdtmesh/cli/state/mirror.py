@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import sqlite3
+import time
 from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -86,24 +87,26 @@ def mirror_of(client: Client, prefix: str, database: sqlite3.Connection, journal
         NoMirror, sqlite3.Error: as for `Tables`.
     """
     from crdtmesh.mirror.journals import AWAY
-    from crdtmesh.mirror.mirror import Mirror
+    from crdtmesh.mirror.mirror import LOOK_INTERVAL_S, Mirror
     from crdtmesh.mirror.tables import Tables
     from crdtmesh.sdk.errors import CallError
 
     classes: dict[str, Any] = {}
+    retry_s: dict[str, float] = {}  # when to ask again for an unknown type, which a host may have registered since
 
     async def decoded(type_url: str, data: bytes) -> Any | None:
         """Decodes a protobuf message with the node's types. Returns None if that fails; raises if no node answers."""
         from google.protobuf.message import DecodeError
         from google.protobuf.message_factory import GetMessageClass
 
-        if type_url not in classes:
+        if not classes.get(type_url) and time.monotonic() >= retry_s.get(type_url, 0):
             try:
                 pool = await request_types(client, type_url)
             except AWAY:
                 raise  # so that the type is not remembered as unknown
             except CallError:
                 pool = None
+            retry_s[type_url] = time.monotonic() + LOOK_INTERVAL_S
             classes[type_url] = pool and GetMessageClass(pool.FindMessageTypeByName(type_url.rpartition("/")[2]))
         try:
             return classes[type_url] and classes[type_url].FromString(data)

@@ -11,14 +11,15 @@ import json
 import re
 import sqlite3
 import sys
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
 from crdtmesh.cli.state.mirror import mirror_of
 from crdtmesh.cli.support.client import client_command, fail
-from crdtmesh.cli.support.tables import echo, echo_table
+from crdtmesh.cli.support.tables import echo, table_lines
 from crdtmesh.common.sqlite_values import only_reads
 from crdtmesh.common.terminal_text import visible
 from crdtmesh.sdk.entries.json_values import plain_json, shown
@@ -37,6 +38,12 @@ _LEADING_COMMENT: Final = re.compile(r"--.*\n\s*\S")
 
 # String literals and comments, in which a word is not a name.
 _NO_NAMES: Final = re.compile(r"'[^']*'|--.*|/\*(?s:.*?)\*/")
+
+# Rows are printed in batches, each of which ends after this much memory or time.
+_BATCH_BYTES: Final = 1024 * 1024
+_BATCH_S: Final = 0.5
+
+T = TypeVar("T")
 
 
 class _QueryCommand(click.Command):
@@ -64,20 +71,14 @@ async def command(client: Client, *, output: str, prefix: str, query: str) -> No
         await found.fill()
         hints = _hints(found.tables, query)
         try:
-            head, rows = await _run(database, query)
+            head, batches = await _run(database, query)
+            await {"json": _print_json, "csv": _print_csv, "text": _print_table}[output](head, batches)
         except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
             if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_AUTH or "may not be modified" in str(error):
                 fail("crdtmesh sql only reads; change state with crdtmesh invoke or crdtmesh state", output=output)
             fail("; ".join((str(error), f"the tables are {', '.join(found.tables.names)}", *hints)), output=output)
     for hint in hints:
         echo(f"hint: {visible(hint)}", err=True)
-    if output == "json":
-        names = distinct(head)
-        click.echo(json.dumps({"rows": [dict(zip(names, map(plain_json, row), strict=True)) for row in rows]}))
-    elif output == "csv":
-        click.echo(csv_text(head, rows, is_terminal=sys.stdout.isatty()).encode(), nl=False)
-    elif head:
-        echo_table(head, [[each if isinstance(each, str) else shown(each) for each in row] for row in rows])
 
 
 for _option in command.params:
@@ -85,16 +86,57 @@ for _option in command.params:
         _option.type = click.Choice(["text", "json", "csv"])
 
 
-async def _run(database: sqlite3.Connection, query: str) -> tuple[list[str], list[Any]]:
-    """Returns the column names and rows of a query. It runs in a thread, so that Ctrl-C can interrupt it."""
+async def _print_json(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
+    names, separator = distinct(head), '{"rows": ['
+    async for rows in batches:
+        objects = (json.dumps(dict(zip(names, map(plain_json, row), strict=True))) for row in rows)
+        click.echo(separator + ", ".join(objects), nl=False)
+        separator = ", "
+    click.echo("]}")
 
-    def run() -> tuple[list[str], list[Any]]:
-        cursor = database.execute(query)
-        return [name for name, *_ in cursor.description or ()], cursor.fetchall()
 
+async def _print_csv(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
+    async for rows in batches:
+        click.echo(csv_text(head, rows, is_terminal=sys.stdout.isatty()).encode(), nl=False)
+        head = ()
+
+
+async def _print_table(head: Sequence[str], batches: AsyncIterator[list[Any]]) -> None:
+    """Prints one header. Each batch is aligned by itself, because the widths of later rows are unknown."""
+    first_line = 0 if head else 1
+    async for rows in batches:
+        cells = [[each if isinstance(each, str) else shown(each) for each in row] for row in rows]
+        click.echo("".join(f"{line}\n" for line in table_lines(head, cells)[first_line:]), nl=False)
+        first_line = 1
+
+
+async def _run(database: sqlite3.Connection, query: str) -> tuple[list[str], AsyncIterator[list[Any]]]:
+    """Starts a query, and returns its column names and its rows in batches. Only the first batch may be empty."""
     database.text_factory = lambda data: data.decode(errors="replace")
     database.set_authorizer(only_reads)
-    running = asyncio.ensure_future(asyncio.to_thread(run))
+    cursor = await _in_thread(database, lambda: database.execute(query))
+
+    def fetch() -> list[Any]:
+        rows: list[Any] = []
+        size_bytes, end_s = 0, time.monotonic() + _BATCH_S
+        for row in cursor:
+            rows.append(row)
+            size_bytes += sum(map(sys.getsizeof, row))
+            if size_bytes >= _BATCH_BYTES or time.monotonic() >= end_s:
+                break
+        return rows
+
+    async def batches() -> AsyncIterator[list[Any]]:
+        yield await _in_thread(database, fetch)
+        while rows := await _in_thread(database, fetch):
+            yield rows
+
+    return [name for name, *_ in cursor.description or ()], batches()
+
+
+async def _in_thread(database: sqlite3.Connection, step: Callable[[], T]) -> T:
+    """Runs a step of a query in a thread, so that Ctrl-C can interrupt it."""
+    running = asyncio.ensure_future(asyncio.to_thread(step))
     try:
         return await asyncio.shield(running)
     finally:
@@ -140,5 +182,5 @@ def csv_text(head: Sequence[str], rows: Sequence[Sequence[Any]], *, is_terminal:
         return _FORMULA.sub(r"\1'", visible(text) if is_terminal else text)
 
     written = io.StringIO()
-    csv.writer(written).writerows([*map(cell, row)] for row in (head, *rows) if head)
+    csv.writer(written).writerows([*map(cell, row)] for row in (head, *rows) if row)
     return written.getvalue()

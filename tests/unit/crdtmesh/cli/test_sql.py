@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import csv
 import io
+import json
 import sqlite3
 
 import pytest
@@ -75,8 +76,31 @@ async def test_statement_that_writes_is_refused(database, statement, tmp_path, m
 
 @pytest.mark.usefixtures("tables")
 async def test_table_valued_functions_are_allowed(database):
-    assert (["value"], [("a",), ("b",)]) == await sql._run(database, "select value from user, json_each(tags)")
-    assert 3 == len((await sql._run(database, "pragma table_info(user)"))[1])
+    head, batches = await sql._run(database, "select value from user, json_each(tags)")
+    assert ["value"] == head
+    assert [[("a",), ("b",)]] == [rows async for rows in batches]
+    _, batches = await sql._run(database, "pragma table_info(user)")
+    assert [3] == [len(rows) async for rows in batches]
+
+
+COUNTING = "with recursive n(i) as (select 1 union all select i + 1 from n) select i from n"
+
+
+async def test_first_rows_arrive_before_the_query_ends(database):
+    _, batches = await sql._run(database, COUNTING)
+    async with contextlib.aclosing(batches):
+        assert (1,) == (await anext(batches))[0]
+
+
+@pytest.mark.parametrize("count", [0, 3])
+async def test_batches_are_printed_as_one_document(database, count, monkeypatch, capsys):
+    monkeypatch.setattr(sql, "_BATCH_BYTES", 1)
+    query, numbers = f"{COUNTING} limit {count}", range(1, count + 1)
+    await sql._print_json(*await sql._run(database, query))
+    assert {"rows": [{"i": each} for each in numbers]} == json.loads(capsys.readouterr().out)
+    for print_rows in (sql._print_csv, sql._print_table):
+        await print_rows(*await sql._run(database, query))
+        assert ["i", *map(str, numbers)] == capsys.readouterr().out.splitlines()
 
 
 async def test_endless_query_ends_when_the_command_is_interrupted(database):

@@ -109,6 +109,29 @@ class ScriptedNode(Node):
         await asyncio.Event().wait()
 
 
+async def test_state_moves_to_its_actors_table_if_the_host_starts_after_the_mirror(monkeypatch):
+    monkeypatch.setattr(mirror, "LOOK_INTERVAL_S", 0.01)
+    node = ScriptedNode([["snapshot", "sales", "complete"]] * 2, [])
+    sales = SimpleNamespace(id=SimpleNamespace(name="sales"), state_type="crdtmesh.v1.GCounter")
+    actors = []
+
+    async def list_actors(*_):
+        return SimpleNamespace(actors=actors)
+
+    node.unary = list_actors
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as database:
+        made = mirror.Mirror(node, "shop", "", Tables(database), decoded=None)
+        following = asyncio.create_task(made.follow(lambda: actors.append(sales)))
+        async with asyncio.timeout(5):
+            while not actors or database.execute("SELECT * FROM entries").fetchall():
+                assert not following.done()
+                await asyncio.sleep(0.01)
+        following.cancel()
+        await asyncio.wait([following])
+        assert [("sales", 1)] == database.execute("SELECT name, value FROM sales").fetchall()
+        assert 1 == made.entries
+
+
 @pytest.mark.parametrize("ending", [["snapshot", "a1", "b1", "complete"], [LimitReached("too many entries")]])
 async def test_deleted_row_is_removed_although_an_outage_interrupted_a_snapshot(ending):
     script = ["snapshot", "a1", "c1", "complete", "snapshot", "a1", *ending]
