@@ -3,6 +3,9 @@
 In a mesh of mixed versions, work that older nodes would drop or misread has to wait. A live node advertises its
 abilities in its gossip tag (`crdtmesh.node.mesh_tag`). For an absent node they are read from its announcement
 (`announcements`).
+
+Every supported peer has the first four abilities. They are still advertised, because a node of 0.2.0 that misses them
+takes this node for 0.1.0, and gives up its own guarantees.
 """
 
 import enum

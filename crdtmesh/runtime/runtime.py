@@ -99,6 +99,9 @@ class Runtime:
         self._routes = parts.routes
         self._subscribers = parts.subscribers
         self._workflows = parts.workflows
+        self._links = parts.links
+        self._stranded = parts.stranded
+        self._shared_calls = parts.shared_calls
         self._relay = parts.relay
         self._outbox = parts.outbox
         self._commands = parts.commands
@@ -272,6 +275,7 @@ class Runtime:
         self._kernel.unreadable.host_lost(host)
         self._channels.names_changed()
         self._kernel.lease.hold(is_held=bool(self._hosts.offers()))
+        self._kernel.crashes.host_lost(record)
         self._lifecycle.host_lost(record, now_ns=self._kernel.now_ns)
         self._declare_reverted(latest)
         self.jobs.owners_changed()
@@ -442,6 +446,7 @@ class Runtime:
         Calls from the peer are cancelled, except one-way calls, because these have already been accepted.
         """
         caller, unsent = self._routes.down(peer)
+        self._links.check_soon()
         if caller is not None:
             self._router.cancellation.detach_one_way(caller)
             self._router.cancellation.cancel(caller, list(caller.calls))
@@ -478,6 +483,10 @@ class Runtime:
         self._remote_offers.read_only = read_only
         for actor, _, message in self._conflicts.find_new(offers):
             self._conflicts.report(actor, message)
+        self._links.check_soon()
+        self._placement_changed()
+
+    def _placement_changed(self) -> None:
         self._router.validator.names_changed()
         self._channels.names_changed()
         self._channels.offers_changed()
@@ -520,6 +529,8 @@ class Runtime:
         ):  # the two components below care only about opaque states and their hidden companion entries
             self._scheduler.followed_changed(key)
             self._reproposals.changed(key, now_ns=self._kernel.now_ns)
+            if not is_companion:
+                self._stranded.changed(key)
 
     def _aliases_changed(self) -> None:
         self.instances.aliases.load()
@@ -539,6 +550,7 @@ class Runtime:
     def answered(self, event: TicketEvent) -> None:
         """Handles the outcome of a wait for the disk or a quorum. Waits that the runtime did not start are ignored."""
         self.jobs.answered(event)
+        self._shared_calls.answered(event)
         ticket, now_ns, projections = event.ticket, self._kernel.now_ns, self._scheduler.projections
         if isinstance(event, ReadAt):
             self._loaded(ticket, None, event.ballot)
@@ -630,6 +642,7 @@ class Runtime:
     def drain(self) -> None:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
         self._router.is_draining = True
+        self._shared_calls.tick(now_ns=self._kernel.now_ns)
         self.jobs.drain()
         self._rights.stop()
 
@@ -658,6 +671,7 @@ class Runtime:
         self._workflows.run(now_ns=self._kernel.now_ns)
         self._scheduler.settle()
         self.jobs.settle()
+        self._kernel.crashes.cleared.clear()
         # A call that the scheduler or the jobs have just started may have ended at once. Run `_workflows` again to
         # handle its reply, which `take_outgoing` would otherwise drop.
         self._workflows.run(now_ns=self._kernel.now_ns)
@@ -672,6 +686,9 @@ class Runtime:
             self._lifecycle.abandon_overdue(now_ns=now_ns)
         if now_ns >= self._kernel.timers.due_ns:
             self._timed_tasks.run_due(now_ns)
+            if self._links.has_changed:
+                self._links.has_changed = False
+                self._placement_changed()
         if wall_ms >= scheduler.due_ms:
             scheduler.tick(now_ns=now_ns)
 

@@ -9,9 +9,12 @@ from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
 from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
+from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.projection_views import ViewCalls
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
+from crdtmesh.runtime.durable.shared_calls import SharedCalls
+from crdtmesh.runtime.durable.stranded_outboxes import StrandedOutboxes
 from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messaging.channels import Channels
 from crdtmesh.runtime.messaging.publishing import Publishing
@@ -76,7 +79,9 @@ class Parts:
         self.channels = Channels(kernel, self.instances)
         self.messages = DurableMessages(kernel, self.channels, self.instances)
         schedules = ScheduledCalls(kernel.replica, kernel.replica.replica_id.hex(), self.messages)
-        index = CallIndex(schedules.find, schedules.stored())
+        stored = schedules.stored()
+        index = CallIndex(schedules.find, stored)
+        self.shared_calls = SharedCalls(kernel, has_calls=bool(stored))
         self.outbox = OutboxCalls(kernel, self.instances, self.messages, index)
         self.turns = Turns(kernel, self.replies, self.outbox, encode_state)
         self.responses = Responses(kernel, self.replies, self.turns)
@@ -118,6 +123,8 @@ class Parts:
         )
         self.relay = OutboxRelay(kernel, self.replies, self.outbox, self.lifecycle.by_key)
         witnesses = Witnesses(kernel, self.workflows, self.routes)
+        self.links = PartialLinks(kernel, self.instances, self.workflows, self.routes, witnesses)
+        self.stranded = StrandedOutboxes(kernel, self.routes)
         self.scheduler = Scheduler(
             kernel,
             instances=self.instances,
@@ -127,7 +134,8 @@ class Parts:
             outbox=self.outbox,
             schedules=schedules,
             index=index,
-            witnesses=witnesses,
+            links=self.links,
+            shared=self.shared_calls,
             messages=self.messages,
             activations=self.lifecycle.by_key,
         )
@@ -151,7 +159,8 @@ class Parts:
             scheduler=self.scheduler,
             jobs=self.jobs,
             workflows=self.workflows,
-            routes=self.routes,
+            links=self.links,
+            publishing=self.publishing,
             router=self.router,
             replies=self.replies,
         )
@@ -176,7 +185,7 @@ class Parts:
         kernel.callbacks.update(
             {
                 Need.PLACE: (self.router.place_one_again,),
-                Need.LATER: (self.scheduler.schedule,),
+                Need.LATER: (self.calls.delay,),
                 Need.SUBMIT: (submissions.submit,),
                 Need.COMMAND: (self.commands.take,),
                 Need.RIGHTS: (self.router.await_rights,),
@@ -200,5 +209,8 @@ class Parts:
                 TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
                 TimedTask.RIGHTS: (self.rights.tick, self.rights.next_ns),
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
+                TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
+                TimedTask.LINKS: (self.links.tick, self.links.next_ns),
+                TimedTask.SHARE: (self.shared_calls.tick, lambda: None),
             },
         )

@@ -84,6 +84,7 @@ class Lease:
         since_ns: when `state` began.
         whole_ns: since when this node has been linked to every voter; NEVER_NS while a link is missing.
         interrupted_ns: when a link last went down while a catch-up lacked events that its peer had listed, or None.
+        waking_until_ns: until when an unused lease that is wanted again can expect answers from a linked majority.
         version: grows when `state` changes or a catch-up with a peer ends.
         voters: the voters of the mesh.
         majority: how many voters form a majority.
@@ -104,6 +105,7 @@ class Lease:
         self.since_ns = kernel.now_ns
         self.whole_ns = NEVER_NS
         self.interrupted_ns: int | None = None
+        self.waking_until_ns = 0
         self.version = 0
         self.voters: frozenset[str] = frozenset()
         self.majority = 1
@@ -136,6 +138,7 @@ class Lease:
             # If too few voters are linked, assume that it was lost when the last link went down.
             linked = len(self.voters.intersection(self._kernel.outbox.peers)) + (self._kernel.node in self.voters)
             self._lost_ns = now_ns if linked >= self.majority else self._unlinked_ns
+            self.waking_until_ns = now_ns + FRESH_NS if linked >= self.majority else 0
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
         self._wanted_until_ns = now_ns + WANTED_NS
 
@@ -306,13 +309,13 @@ class Lease:
             elif is_repeat and not targets.is_complete:
                 self._ask_for_marks(peer, number)
         for peer in self._kernel.outbox.peers:
-            if peer not in self._pulls and self._reached.get(peer, 0) < self._round and self._may_be_asked(peer):
+            if peer not in self._pulls and self._reached.get(peer, 0) < self._round and self.may_be_asked(peer):
                 self._pulls[peer] = self._round, CatchUpTargets()
                 self._ask_for_marks(peer, self._round)
         if self._pulls:
             self._kernel.due.add(FlushStep.LEASE)
 
-    def _may_be_asked(self, peer: str) -> bool:
+    def may_be_asked(self, peer: str) -> bool:
         """Returns whether a peer may be asked for its events, in order to catch up with it.
 
         A voter is asked only if it has answered a recent lease renewal. Otherwise it may have restarted with an empty

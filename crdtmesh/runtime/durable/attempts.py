@@ -2,33 +2,17 @@
 
 Attempts are counted in the owner's memory, because a write that is concurrent with a task's removal would bring the
 task back. The count therefore restarts when the owner changes or restarts.
-
-When a host dies with several tasks in flight, any of them may be the cause, so none is charged an attempt. A task that
-is in flight during two such deaths becomes a *suspect*, and a node runs one suspect at a time. A death counts as an
-attempt of a task only if that task was the only task, or the only suspect, in flight. Suspicion begins at the second
-death so that an ordinary crash does not make thousands of tasks run one after the other.
+`registry.crash_blame` has the rule for poison tasks.
 """
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
 
 from crdtmesh.common.keyed_heap import KeyedHeap
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
-
-SUSPECT_LOSSES: Final = 2
-
-
-def culprit_among(are_suspects: Sequence[bool]) -> int | None:
-    """Picks the task to blame for a host's death: the only task in flight, or else the only suspect.
-
-    Returns the task's position in the sequence, or None if no single task can be blamed.
-    """
-    if len(are_suspects) == 1:
-        return 0
-    return are_suspects.index(True) if are_suspects.count(True) == 1 else None
+from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
 
 
 class Failures:

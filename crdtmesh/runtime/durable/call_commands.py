@@ -9,11 +9,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.crdts.core import values
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
-from crdtmesh.runtime.durable import witnesses
+from crdtmesh.runtime.durable import partial_links, witnesses
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.call_list import (
     EVERYTHING,
@@ -31,11 +32,11 @@ from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CALLS, STATE_CHANGED, STATE_UNCHANGED, CallerId, CallFailure
+from crdtmesh.runtime.messaging.publishing import Publishing
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TurnPhase
 from crdtmesh.runtime.registry.records import Turn
-from crdtmesh.runtime.routing.peers import PeerCalls
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import CallKind
 from crdtmesh.runtime.turns.replies import Replies
@@ -67,7 +68,8 @@ class CallCommands:
         scheduler: Scheduler,
         jobs: Jobs,
         workflows: WorkflowRunner,
-        routes: PeerCalls,
+        links: partial_links.PartialLinks,
+        publishing: Publishing,
         router: Router,
         replies: Replies,
     ) -> None:
@@ -75,7 +77,9 @@ class CallCommands:
         self._scheduler = scheduler
         self._list: CallList = scheduler.list
         self._workflows = workflows
-        self._routes = routes
+        self._links = links
+        self._publishing = publishing
+        self._routes = router.routes
         self._router = router
         self._replies = replies
         self._jobs = jobs
@@ -113,12 +117,17 @@ class CallCommands:
         """Handles a peer's request about durable calls (the `CALLS` command). The payload selects the operation.
 
         The peer may ask this node to list its calls, to hold back or remove calls that are being cancelled, to skip or
-        retry a projection's failing event, or to report whether it has a link to a third node.
+        retry a projection's failing event, or to report whether it has a link to a third node, or a majority.
         """
         request = turn.call[4].decode(errors="replace")
         if request.startswith(witnesses.REQUEST):
-            is_linked = request.removeprefix(witnesses.REQUEST) in self._routes.reachable
-            self._replies.reply(turn, "", witnesses.LINKED if is_linked else witnesses.UNLINKED)
+            assert turn.caller is not None
+            node = request.removeprefix(witnesses.REQUEST)
+            self._replies.reply(turn, "", self._links.witnesses.respond(turn.caller.peer or "", node))
+            self._links.check_soon()
+            return
+        if request == partial_links.REQUEST:
+            self._replies.reply(turn, "", self._links.report())
             return
         if request.startswith(_WITHHOLD):
             expected, rest = request.removeprefix(_WITHHOLD).partition("\x1f")[::2]
@@ -143,8 +152,10 @@ class CallCommands:
         If the id is not a dead letter's, the request goes to all linked nodes, because only the node that runs a
         projection knows that it is stuck.
         """
-        if (turn := self._admit(caller, call_id)) is None:
-            return
+        if (turn := self._admit(caller, call_id)) is not None:
+            self._publishing.when_ready(turn, partial(self._retry, turn, name))
+
+    def _retry(self, turn: Turn, name: str) -> None:
         dead_letters = self._scheduler.dead_letters
         if (found := next(map(dead_letters.find, dead_letters.index.keys(name)), None)) is not None:
             if found.lacks_argument:
@@ -180,8 +191,10 @@ class CallCommands:
 
         The reply is STATE_UNCHANGED if the id is unknown.
         """
-        if (turn := self._admit(caller, call_id)) is None:
-            return
+        if (turn := self._admit(caller, call_id)) is not None:
+            self._publishing.when_ready(turn, partial(self._drop, turn, name))
+
+    def _drop(self, turn: Turn, name: str) -> None:
         if self._jobs.drop(turn, name):
             return
         scheduler = self._scheduler
@@ -218,6 +231,14 @@ class CallCommands:
         is_found = any(row[:3] == (name, CallKind.EVENT, RUNNING) for row in rows)
         self._replies.hold(turn, STATE_CHANGED if is_found else STATE_UNCHANGED, b"")
 
+    def delay(self, turn: Turn, now_ns: int) -> None:
+        """Stores a delayed call. If it has a caller-assigned id, this node first learns which calls it replaces."""
+        extra = turn.call[6]
+        if extra is not None and CALL_ID_METADATA in extra.metadata:
+            self._publishing.when_ready(turn, lambda: self._scheduler.schedule(turn, self._kernel.now_ns))
+        else:
+            self._scheduler.schedule(turn, now_ns)
+
     def cancel(
         self, caller: CallerId, call_id: int, system: str, name: str, forbids: Callable[[ActorAddress, str], str]
     ) -> None:
@@ -229,8 +250,10 @@ class CallCommands:
             forbids: returns why the client may not call an action, or an empty string if it may. A client may cancel
                 only the calls that it could make.
         """
-        if (turn := self._admit(caller, call_id)) is None:
-            return
+        if (turn := self._admit(caller, call_id)) is not None:
+            self._publishing.when_ready(turn, partial(self._find_and_cancel, turn, system, name, forbids))
+
+    def _find_and_cancel(self, turn: Turn, system: str, name: str, forbids: Callable[[ActorAddress, str], str]) -> None:
         if distant := self._scheduler.cancellation.far_from_due(system, name):
             rows = [row_of(call, call.key, WAITING, 0, "")._replace(id=id_of(call.key)) for call in distant]
             self._cancel(turn, rows, forbids)
@@ -273,6 +296,14 @@ class CallCommands:
         reasons = [forbids(ActorAddress(row.system, row.actor, row.parent), row.action) for row in waiting.values()]
         if any(reasons):
             self._replies.fail(turn, ErrorCode.FORBIDDEN, Outcome.NOT_APPLIED, max(reasons))
+            return
+        if self._kernel.is_uninformed and not (rows and all(map(self._scheduler.cancellation.is_unshared, waiting))):
+            with suppress(ReplicationError):
+                self._remove(waiting)
+            message = (
+                "this node has not reached a majority since it started, so the call may still run; cancel it again"
+            )
+            self._replies.fail(turn, ErrorCode.TIMEOUT, Outcome.UNKNOWN, message)
             return
         change = (lambda wall_ms: self._remove(waiting)) if waiting else None
         if all(self._scheduler.index.keys(name) for name in waiting):

@@ -11,6 +11,7 @@ from crdtmesh.replication.state.durable_calls import CALLS_MARK
 from crdtmesh.runtime.address import ActorAddress, declared_as
 from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList, due_time_of
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -47,9 +48,10 @@ class CallQueue:
             began to wait.
     """
 
-    def __init__(self, kernel: Kernel, calls: ScheduledCalls) -> None:
+    def __init__(self, kernel: Kernel, calls: ScheduledCalls, shared: SharedCalls) -> None:
         self._kernel = kernel
         self._calls = calls
+        self._shared = shared
         self._ready: dict[TaskList, _Ready] = {}
         self.by_action: dict[tuple[ActorAddress, str], OrderedDict[EntryKey, int]] = {}
         # For each due call: its key in `_ready`, its time in that heap, and its key in `by_action`.
@@ -155,6 +157,8 @@ class CallQueue:
         return self._kernel.replica.peek(task.key) is not None
 
     def _is_own(self, key: EntryKey) -> bool:
+        if self._kernel.came_due_unseen(due_time_of(key)) and key in self._shared:
+            return False
         view = self._kernel.replica.read(key)
         state_key, mark, _ = key.key.partition(CALLS_MARK)
         return view is not None and is_own(self._kernel, key, min(view.store), state_key if mark else "")

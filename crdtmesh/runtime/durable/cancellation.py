@@ -6,6 +6,9 @@ no node has, the call is removed. A node that has not received the call yet migh
 all nodes are asked again, this time with the id that is derived from the call's key (`id_of`). An unreachable node
 cannot be asked, so cancelling is best effort during a partition.
 
+A node that has just started catches up before it cancels or replaces a call, because the call may have been created or
+postponed meanwhile. If it finds no majority, it removes the calls that it has, and reports an unknown outcome.
+
 A turn's cancellation is an outbox call that names the keys to remove (`turns.outbox_calls`), so it takes effect only if
 the turn does. The node that wrote the cancellation executes it at once. If the cancellation is still stored after a
 pause, any other node executes it.
@@ -19,7 +22,9 @@ from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.dispatcher import Dispatcher
+from crdtmesh.runtime.durable.own_work import is_own
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
+from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, due_time_of
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.state.durable_calls import cancelled_keys
@@ -34,11 +39,22 @@ It cannot have started on any node, and its removal has time to replicate.
 class Cancellation:
     """The local steps of cancelling durable calls: finding them, keeping them from starting, and removing them."""
 
-    def __init__(self, kernel: Kernel, calls: ScheduledCalls, index: CallIndex, dispatcher: Dispatcher) -> None:
+    def __init__(
+        self, kernel: Kernel, calls: ScheduledCalls, index: CallIndex, dispatcher: Dispatcher, shared: SharedCalls
+    ) -> None:
         self._kernel = kernel
         self._calls = calls
         self._index = index
         self._dispatcher = dispatcher
+        self._shared = shared
+
+    def is_unshared(self, name: str) -> bool:
+        """Whether this node wrote the call with this id (`id_of`), and no majority is known to have it."""
+        for key in self._index.keys(name):
+            view = self._kernel.replica.read(key)
+            if view is not None and is_own(self._kernel, key, min(view.store), "") and key not in self._shared:
+                return True
+        return False
 
     def far_from_due(self, system: str, call_id: str) -> list[ScheduledCall]:
         """Returns the calls with this caller-assigned id if all are due more than `FAR_MS` from now; otherwise [].

@@ -5,7 +5,7 @@ gets new tasks, a task ends, or the lease, the hosts or a queue's owner change. 
 covers conditions that depend on time alone, and any missed wake-up.
 
 A *task list* has the due tasks for one target actor. A *queue* is the unit of ownership, and contains one or more task
-lists. A *suspect* is a task that may be crashing its hosts (`attempts`).
+lists. A *suspect* is a task that may be crashing its hosts (`registry.crash_blame`).
 """
 
 from collections import Counter, deque
@@ -19,21 +19,22 @@ from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.lease import LeaseState
-from crdtmesh.runtime.address import ActorAddress, state_key
+from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.attempts import Attempts, Failures
 from crdtmesh.runtime.durable.call_index import id_of
 from crdtmesh.runtime.durable.completions import Completions
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
 from crdtmesh.runtime.durable.parking import Parking
+from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.retry import MS_NS, Defaults, Retry, decide, is_transient, reason_of
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, TaskGuard
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.records import Turn
 from crdtmesh.runtime.routing.router import Router
 from crdtmesh.runtime.state.durable_calls import ANSWERS, CallKind
 from crdtmesh.runtime.turns.task_pins import pin_of
@@ -82,13 +83,14 @@ class _Run:
             again when the attempt ends.
     """
 
-    __slots__ = ("copy", "number", "pinned_in", "queue", "result", "task", "task_list")
+    __slots__ = ("copy", "number", "pinned_in", "queue", "result", "task", "task_list", "turn")
 
     def __init__(self, task_list: TaskList, queue: Queue, task: ScheduledCall) -> None:
         self.task_list = task_list
         self.queue = queue
         self.task = task
         self.number = 0
+        self.turn: Turn | None = None
         self.pinned_in: EntryKey | None = None
         self.result = b""
         self.copy: ScheduledCall | None = None
@@ -128,7 +130,7 @@ class Dispatcher:
         instances: Instances,
         workflows: WorkflowRunner,
         router: Router,
-        witnesses: Witnesses,
+        links: PartialLinks,
         completions: Completions,
     ) -> None:
         self._kernel = kernel
@@ -140,10 +142,8 @@ class Dispatcher:
         self._router = router
         self._completions = completions
         self._parking = Parking()
-        self._ownership = Ownership(
-            kernel, instances, workflows, router.routes, witnesses, wake=self._parking.wake_queue
-        )
-        witnesses.listeners.append(self._parking.wake_all)
+        self._ownership = Ownership(kernel, instances, workflows, router.routes, links, wake=self._parking.wake_queue)
+        links.witnesses.listeners.append(self._parking.wake_all)
         self.attempts = Attempts()
         self._per_actor_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
         self._lanes: dict[ActorAddress, _Lane] = {}
@@ -332,11 +332,18 @@ class Dispatcher:
             self.attempts.pause(self.attempts.of(run.task_list, run.task), withheld_ns)
         elif not self.attempts.is_suspect(key):
             self._start(run)
+        elif self._suspect is None and self._has_other_suspect(run.queue.actor):
+            self.attempts.pause(self.attempts.of(run.task_list, run.task), self._kernel.now_ns + SWEEP_NS)
         elif self._suspect is None:
             self._suspect = key
             self._start(run)
         else:
             self._suspects.append(run)
+
+    def _has_other_suspect(self, actor: ActorAddress) -> bool:
+        """Whether a host of the actor is running a job or a peer's task that is suspected of crashing hosts."""
+        occupied = self._kernel.crashes.hosts_with_suspect()
+        return any(host.id in occupied for host in self._hosts.with_latest_definition(declared_as(actor)))
 
     def _start(self, run: _Run) -> None:
         task, kernel = run.task, self._kernel
@@ -366,6 +373,9 @@ class Dispatcher:
             done=partial(self._ended, run),
             timeout_ms=self._terms[task.about.kind].timeout_ms,
         )
+        run.turn = self._workflows.turn_of(run.number)
+        if run.turn is not None and self._suspect == task.key:
+            kernel.crashes.suspect_started(run.turn)
         if task.about.notes.get(ANSWERS):
             self._workflows.read_reply(run.number, run.read)
 
@@ -455,10 +465,13 @@ class Dispatcher:
 
     def _charge_losses(self) -> None:
         lost, self._lost = self._lost, []
+        # `crashes` has not judged the losses of HTTP hosts and of hosts on other nodes.
         culprit = self.attempts.culprit([run.task.key for run, _ in lost])
         for run, failure in lost:
             self.attempts.of(run.task_list, run.task).losses += 1
-            self._failed(run, failure, is_charged=run.task.key == culprit)
+            self._failed(
+                run, failure, is_charged=run.task.key == culprit and run.turn not in self._kernel.crashes.cleared
+            )
 
     def _failed(self, run: _Run, failure: CallFailure, *, is_charged: bool) -> None:
         """Pauses a failed task until its next attempt, or makes it a dead letter. A removed task is only forgotten."""

@@ -15,7 +15,8 @@ the state remembers which tasks it has applied (`turns.task_pins`).
 
 Without a majority nobody can write a register. A node then runs the tasks that were submitted at it, or all tasks if it
 is one of exactly two voters. It lists the affected queues in its replicated *stand-in* set. When a queue's owner
-returns, the owner waits until the queue has left that set.
+returns, the owner waits until the queue has left that set. `partial_links` covers a node that has no majority,
+but a link to a node that has one.
 """
 
 import enum
@@ -31,8 +32,8 @@ from crdtmesh.replication.quorum.lease import LeaseState
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM, OPAQUE_TYPE, StateKind
+from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.task import TaskList
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
@@ -122,14 +123,16 @@ class _Holding:
     Attributes:
         record: the value that this node wrote to the register that names the queue's owner.
         catch_up: the round of fetching peers' writes that must end before the first task starts; 0 once it has ended.
+        catch_up_ns: when that round began.
         unwanted_ns: since when rendezvous hashing has preferred another node; None while it prefers this node.
     """
 
-    __slots__ = ("catch_up", "record", "unwanted_ns")
+    __slots__ = ("catch_up", "catch_up_ns", "record", "unwanted_ns")
 
-    def __init__(self, record: _Record, catch_up: int) -> None:
+    def __init__(self, record: _Record, catch_up: int, now_ns: int) -> None:
         self.record = record
         self.catch_up = catch_up
+        self.catch_up_ns = now_ns
         self.unwanted_ns: int | None = None
 
 
@@ -146,7 +149,7 @@ class Ownership:
         instances: Instances,
         workflows: WorkflowRunner,
         routes: PeerCalls,
-        witnesses: Witnesses,
+        links: PartialLinks,
         *,
         wake: Callable[[str], None],
     ) -> None:
@@ -158,7 +161,8 @@ class Ownership:
         self._workflows = workflows
         self._routes = routes
         self._wake = wake
-        self._witnesses = witnesses
+        self._links = links
+        self._witnesses = links.witnesses
         self._held: dict[str, _Holding] = {}
         self._acquiring: dict[str, None] = {}
         self._writing: set[str] = set()
@@ -240,9 +244,9 @@ class Ownership:
     def stand_down(self, name: str) -> None:
         """Hands an idle queue back to its owner, after this node ran its tasks without a majority (`stand_in`).
 
-        Does nothing until this node has a majority again.
+        Does nothing until this node has a majority again, or reaches one through a peer.
         """
-        if self.is_standing_in and self._kernel.lease.is_current:
+        if self.is_standing_in and (self._kernel.lease.is_current or self._links.majority_nodes()):
             self._change_stand_in("remove", name, is_listed=True)
 
     # --- with a majority
@@ -265,7 +269,7 @@ class Ownership:
             if proposed == self._node and (record is None or self._may_replace(record.owner)):
                 self._write(name, record, self._node, "" if record is None else record.owner)
             return False
-        if proposed != self._node and proposed in self._routes.reachable:
+        if proposed != self._node and self._may_transfer(queue, proposed):
             if not is_busy and not self._wrote_recently(name):
                 # `previous` names the last node that ran the queue's tasks, from which the next owner must learn which
                 # tasks are done. If this node never got to run any, that is still the owner before it.
@@ -283,17 +287,24 @@ class Ownership:
             return False
         return self._has_caught_up(name, holding) and not self._has_stand_in(name)
 
+    def _may_transfer(self, queue: Queue, node: str) -> bool:
+        """Whether this node has a link to the proposed owner, or cannot run the queue and knows that node to work."""
+        if node in self._routes.reachable:
+            return True
+        return not self._hosts.has_host(queue.actor) and self._witnesses.has_majority(node)
+
     def _may_replace(self, owner: str) -> bool:
         """Whether this node may replace a queue's owner.
 
-        It may if the owner's disk has failed, or if the owner is considered dead and a majority has no link to it. The
-        result is always False just after this node has regained its majority, because its member list may be outdated.
+        It may if the owner's disk has failed, if it is linked to too few voters, or if it is considered dead and a
+        majority has no link to it. The result is always False just after this node has regained its majority, because
+        its member list may be outdated.
         """
         if not self._kernel.lease.may_take_over:
             return False
-        return owner in self._offers.read_only or (
-            not self._offers.is_live(owner) and self._witnesses.is_missing(owner)
-        )
+        if owner in self._offers.read_only or owner in self._offers.minority:
+            return True
+        return not self._offers.is_live(owner) and self._witnesses.is_missing(owner)
 
     def _pauses_for_transfer(self, holding: _Holding) -> bool:
         if holding.unwanted_ns is None:
@@ -305,7 +316,10 @@ class Ownership:
             lease = self._kernel.lease
             previous = holding.record.previous
             peers = [peer for peer in (previous, *self._stand_ins) if self._is_working(peer)]
-            if self._offers.is_live(previous) and self._kernel.now_ns < self._written[name][0] + PREVIOUS_WAIT_NS:
+            if holding.catch_up_ns + PREVIOUS_WAIT_NS <= self._kernel.now_ns:
+                peers = [peer for peer in peers if lease.can_catch_up_with(peer)]
+            is_live = self._offers.is_live(previous) and previous not in self._offers.minority
+            if is_live and self._kernel.now_ns < self._written[name][0] + PREVIOUS_WAIT_NS:
                 peers.append(previous)
             if not (lease.has_caught_up(holding.catch_up) and lease.has_caught_up_with(holding.catch_up, peers)):
                 self._acquiring[name] = None
@@ -347,7 +361,7 @@ class Ownership:
             self._writing.discard(name)
             self._written[name] = self._kernel.now_ns, answer != STATE_CHANGED
             if answer == STATE_CHANGED and owner == self._node:
-                self._held[name] = _Holding(after, self._kernel.lease.begin_catch_up())
+                self._held[name] = _Holding(after, self._kernel.lease.begin_catch_up(), self._kernel.now_ns)
             self._wake(name)
 
         self._held.pop(name, None)
@@ -362,7 +376,12 @@ class Ownership:
         remote = any(node in self._routes.reachable for node in self._offers.nodes(queue.actor))
         if queue.needs_majority or not (remote or self._hosts.has_host(queue.actor)):
             return Permit.NONE
-        return Permit.ALL if is_survivor else Permit.OWN
+        if is_survivor:
+            return Permit.ALL
+        majority = self._links.majority_nodes()
+        if majority is None or not majority.isdisjoint(self._offers.nodes(queue.actor)):
+            return Permit.NONE
+        return Permit.OWN
 
     def _needs_majority(self, actor: ActorAddress) -> bool:
         declared = ActorAddress(actor.system, actor.parent or actor.name)
@@ -397,6 +416,7 @@ class Ownership:
         for name in sorted(before - names):
             if name in self._held:
                 self._held[name].catch_up = self._kernel.lease.begin_catch_up()
+                self._held[name].catch_up_ns = self._kernel.now_ns
             self._wake(name)
 
 

@@ -28,15 +28,16 @@ from crdtmesh.runtime.durable.dead_letters import DeadLetters
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, Terms
 from crdtmesh.runtime.durable.jobs.records import job_in
 from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.projection_sources import is_followed
 from crdtmesh.runtime.durable.projections import Projections
 from crdtmesh.runtime.durable.retention import RetentionSweep, is_sweep
 from crdtmesh.runtime.durable.retry import CALL_DEFAULTS, MESSAGE_DEFAULTS, MS_NS, UNKNOWN_ACTOR_NS, UPGRADE_MS_MAX
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls, is_client_call
+from crdtmesh.runtime.durable.shared_calls import SharedCalls
 from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_time_of
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
-from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
@@ -83,7 +84,8 @@ class Scheduler:
         outbox: OutboxCalls,
         schedules: ScheduledCalls,
         index: CallIndex,
-        witnesses: Witnesses,
+        links: PartialLinks,
+        shared: SharedCalls,
         messages: DurableMessages,
         activations: Mapping[EntryKey, Activation],
     ) -> None:
@@ -99,7 +101,8 @@ class Scheduler:
         self.schedules = schedules
         self.index = index
         self.dead_letters = DeadLetters(kernel.replica)
-        self._queue = CallQueue(kernel, self.schedules)
+        self._shared = shared
+        self._queue = CallQueue(kernel, self.schedules, shared)
         self._completions = Completions(kernel, self.schedules, self.dead_letters, router.pins)
         sources: dict[CallKind, Source] = {CallKind.CALL: self._queue, CallKind.MESSAGE: messages}
         terms = dict.fromkeys(CallKind, Terms(CALL_DEFAULTS, kernel.options.timeout_one_way_ms))
@@ -112,13 +115,13 @@ class Scheduler:
             instances=instances,
             workflows=workflows,
             router=router,
-            witnesses=witnesses,
+            links=links,
             completions=self._completions,
         )
-        self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher)
+        self.cancellation = Cancellation(kernel, self.schedules, self.index, self._dispatcher, shared)
         messages.limits.add_dead_letter = self.add_dead_letter
         self._timed = TimerRegistry(kernel.replica)
-        self._timers = Timers(kernel, router.owns)
+        self._timers = Timers(kernel, router.owns, lambda: bool(router.routes.reachable))
         self.crons = CronSchedules(
             kernel,
             self.schedules,
@@ -271,6 +274,8 @@ class Scheduler:
                 self._arm()
             return
         due_ms = due_time_of(key)
+        if due_ms:
+            self._shared.stored(key)
         self.schedules.schedule_call(due_ms, key)
         if self.schedules.next_ms() == due_ms or self.index.has_backlog:
             self._arm()

@@ -5,7 +5,7 @@ which actors have timers (`timer_registry`). The rate is fixed: a late occurrenc
 
 A timer's start time is stored, so that the timer stays on schedule across restarts and changes of the owner. Otherwise
 a daily timer would never run on a node that is restarted daily. Most timers also store the time of each occurrence, and
-run at once if an occurrence was missed.
+make up for a missed occurrence once.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -34,6 +34,10 @@ A template may have 100,000 instances, so an instance stores the time of each ru
 
 _LEASE_RECHECK_MS: Final = 500
 
+# How long a missed occurrence waits in a mesh of several nodes. When hosts connect at several nodes together, each node
+# takes itself for the owner until the announcements of the others arrive.
+_ANNOUNCEMENT_WAIT_MS: Final = 1_000
+
 
 class DueTimer(NamedTuple):
     """A timer that is due."""
@@ -47,11 +51,15 @@ class Timers:
 
     Args:
         owns: returns whether this node is an actor's owner.
+        has_peers: returns whether this node is linked to another node.
     """
 
-    def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool]) -> None:
+    def __init__(self, kernel: Kernel, owns: Callable[[ActorAddress], bool], has_peers: Callable[[], bool]) -> None:
         self._kernel = kernel
         self._owns = owns
+        self._has_peers = has_peers
+        # The timers whose next run makes up for a missed occurrence.
+        self._missed: set[DueTimer] = set()
         # `_armed` has each actor's running timers as (action, period), and an epoch that changes whenever they are
         # restarted. An item of the heap `_due` with an older epoch is ignored. `_outdated` counts such items.
         self._armed: dict[ActorAddress, tuple[tuple[tuple[str, int], ...], int]] = {}
@@ -86,13 +94,18 @@ class Timers:
         for index, (action, period_ms) in enumerate(timers):
             elapsed_ms = max(0, now_ms - starts.get(action, now_ms))
             is_missed = period_ms <= elapsed_ms and _stores_occurrences(address, period_ms)
-            delay_ms = 0 if is_missed else period_ms - elapsed_ms % period_ms
+            delay_ms = period_ms - elapsed_ms % period_ms
+            if is_missed:
+                self._missed.add(DueTimer(address, action))
+                delay_ms = _ANNOUNCEMENT_WAIT_MS if self._has_peers() else 0
             heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
 
     def stop(self, actor: ActorAddress) -> None:
         """Ends the timers of an actor on this node. Amortised complexity: O(its timers)."""
         armed = self._armed.pop(actor, None)
-        self._outdated += 0 if armed is None else len(armed[0])
+        if armed is not None:
+            self._outdated += len(armed[0])
+            self._missed -= {DueTimer(actor, action) for action, _ in armed[0]}
         if 2 * self._outdated > len(self._due):
             self._due = [item for item in self._due if item[2] in self._armed and self._armed[item[2]][1] == item[3]]
             self._outdated = 0
@@ -117,7 +130,9 @@ class Timers:
                 self._outdated -= 1
                 continue
             action, period_ms = armed[0][index]
-            if period_ms >= LONG_MS_MIN and (delay_ms := self._remaining_ms(address, action, period_ms)):
+            timer = DueTimer(address, action)
+            is_checked = period_ms >= LONG_MS_MIN or timer in self._missed
+            if is_checked and (delay_ms := self._remaining_ms(address, action, period_ms)):
                 heappush(self._due, (now_ns + delay_ms * MS_NS, index, address, epoch))
                 continue
             if _stores_occurrences(address, period_ms) and self._owns(address):
@@ -125,7 +140,8 @@ class Timers:
             period_ns = period_ms * MS_NS
             missed = (now_ns - due_ns) // period_ns
             heappush(self._due, (due_ns + (missed + 1) * period_ns, index, address, epoch))
-            found.append(DueTimer(address, action))
+            self._missed.discard(timer)
+            found.append(timer)
         return found
 
     def next_ns(self) -> int | None:
@@ -133,12 +149,14 @@ class Timers:
         return self._due[0][0] if self._due else None
 
     def _remaining_ms(self, actor: ActorAddress, action: str, period_ms: int) -> int:
-        """Returns how many more milliseconds a timer with a period of `LONG_MS_MIN` or more must wait; 0 to run now.
+        """Returns how many more milliseconds a long timer or a missed occurrence must wait; 0 to run now.
 
         A node that has just started must first fetch its peers' writes, because another node may have run the timer
         meanwhile.
         """
         if not self._kernel.lease.may_run_own_work:
+            return _LEASE_RECHECK_MS
+        if self._has_peers() and self._kernel.now_ns < self._kernel.lease.since_ns + _ANNOUNCEMENT_WAIT_MS * MS_NS:
             return _LEASE_RECHECK_MS
         elapsed_ms = self._kernel.agreed_ms - self._starts(actor).get(action, 0)
         is_early = 0 <= elapsed_ms < period_ms - period_ms // 10  # the tolerance covers clocks that drift

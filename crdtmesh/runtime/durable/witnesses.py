@@ -4,6 +4,9 @@ A node's own view is not enough. After a network partition, a node may consider 
 In a partial partition it may do so until the partition heals. The node therefore asks the linked voters whether they
 have a link to the owner. If a majority has no link, the owner cannot renew its lease, because any two majorities share
 a voter.
+
+A node asks only about nodes to which it has no link, so a request is also a report. That is how a node that still has a
+link to the owner learns that the others have none.
 """
 
 from collections.abc import Callable
@@ -32,7 +35,7 @@ class Witnesses:
     """Asks the voters whether they have a link to a node that seems dead, before this node takes over its work.
 
     Attributes:
-        listeners: called when a voter has reported that it has no link to a node.
+        listeners: called when a report may have changed which tasks this node can start.
     """
 
     def __init__(self, kernel: Kernel, workflows: WorkflowRunner, routes: PeerCalls) -> None:
@@ -42,6 +45,8 @@ class Witnesses:
         self._asked_ns: dict[str, int] = {}
         # By missing node and voter: until when the voter's report that it has no link to that node is valid.
         self._reports: dict[str, dict[str, int]] = {}
+        # The same for reports that the voter has a link.
+        self._links: dict[str, dict[str, int]] = {}
         self.listeners: list[Callable[[], None]] = []
 
     def is_missing(self, node: str) -> bool:
@@ -49,16 +54,43 @@ class Witnesses:
 
         Returns False if this node has a link to it. Otherwise also asks the voters again, at most once per `ASK_NS`.
         """
-        kernel, lease = self._kernel, self._kernel.replica.lease
+        return node not in self._routes.reachable and self._count_unlinked(node) >= self._kernel.replica.lease.majority
+
+    def lacks_majority(self, node: str) -> bool:
+        """Whether so many voters have no link to a node that the rest are no majority. Asks like `is_missing`."""
+        lease = self._kernel.replica.lease
+        return self._count_unlinked(node) > max(0, len(lease.voters) - lease.majority)
+
+    def has_majority(self, node: str) -> bool:
+        """Whether a node to which this node has no link was recently reported to be linked to a majority."""
+        lease, links = self._kernel.replica.lease, self._links.get(node, {})
+        linked = {voter for voter in lease.voters if links.get(voter, 0) > self._kernel.now_ns}
+        return bool(linked) and len(linked) + (node in lease.voters) >= lease.majority
+
+    def respond(self, peer: str, node: str) -> bytes:
+        """Returns the response to a peer's `REQUEST` about a node, and records that the peer has no link to it."""
+        if node not in self._routes.reachable:
+            return UNLINKED
+        self._reports.setdefault(node, {})[peer] = self._kernel.now_ns + VALID_NS
+        return LINKED
+
+    def notify(self) -> None:
+        """Calls the listeners."""
+        for listener in self.listeners:
+            listener()
+
+    def _count_unlinked(self, node: str) -> int:
+        kernel, voters = self._kernel, self._kernel.replica.lease.voters
+        reports = self._reports.get(node, {})
+        count = sum([reports.get(voter, 0) > kernel.now_ns for voter in voters])
         if node in self._routes.reachable:
-            return False
+            return count
         if node not in self._asked_ns or self._asked_ns[node] + ASK_NS <= kernel.now_ns:
             self._asked_ns[node] = kernel.now_ns
-            for voter in sorted(lease.voters.intersection(self._routes.reachable)):
-                self._ask(voter, node)
-        reports = self._reports.get(node, {})
-        count = sum([reports.get(voter, 0) > kernel.now_ns for voter in lease.voters])
-        return count + (kernel.placement.node in lease.voters or not lease.voters) >= lease.majority
+            for peer in sorted(self._routes.reachable):
+                if peer in voters or kernel.placement.node in voters:
+                    self._ask(peer, node)
+        return count + (kernel.placement.node in voters or not voters)
 
     def _ask(self, voter: str, node: str) -> None:
         until_ns = self._kernel.now_ns + VALID_NS
@@ -67,11 +99,12 @@ class Witnesses:
             reports = self._reports.setdefault(node, {})
             if payload == LINKED:
                 reports.pop(voter, None)
+                self._links.setdefault(node, {})[voter] = until_ns
             elif payload == UNLINKED:
                 is_news = reports.get(voter, 0) <= self._kernel.now_ns
                 reports[voter] = until_ns
-                for listener in self.listeners if is_news else ():
-                    listener()
+                if is_news:
+                    self.notify()
 
         request = (REQUEST + node).encode()
         self._workflows.query(

@@ -8,12 +8,15 @@ nodes are reachable:
 - A node may have missed subscriptions if it has just started or has lost contact with a majority. It then holds durable
   messages back until it has caught up with a majority. If no majority answers, it stores them for the subscriptions it
   knows.
+
+Requests that cancel or replace a durable call depend on other nodes' writes too, and share the second wait.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from crdtmesh.common.call_metadata import CALL_ID_METADATA
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
@@ -194,14 +197,18 @@ class Publishing:
 
     def await_ready(self, caller: CallerId, call_id: int) -> None:
         """Replies to a client's request as soon as this node may publish durable messages (`is_ready`)."""
+        if (turn := self._admit(caller, call_id, "")) is not None:
+            self.when_ready(turn, partial(self._replies.reply, turn, "", b""))
 
-        def step(turn: Turn) -> bool:
+    def when_ready(self, turn: Turn, serve: Callable[[], None]) -> None:
+        """Calls `serve` as soon as `is_ready`, in the order of the requests, unless the turn has ended by then."""
+
+        def step() -> bool:
             if is_ready := self.is_ready:
-                self._replies.reply(turn, "", b"")
+                serve()
             return is_ready
 
-        if (turn := self._admit(caller, call_id, "")) is not None:
-            self._run(turn, partial(step, turn))
+        self._run(turn, step, is_ordered=self.is_ready)
 
     def subscribe(self, caller: CallerId, call_id: int, actor: ActorAddress, topic: str) -> None:
         """Stores a durable subscription, and replies once the linked nodes have it or `CONFIRM_MS` has passed.
@@ -296,10 +303,13 @@ class Publishing:
         self.apply(host, answers, failures)
 
     def has_to_wait(self, did: Operations) -> bool:
-        """Returns whether a turn publishes a durable message whose subscribers this node may not know yet."""
+        """Returns whether a turn publishes a durable message or names a call, and this node is not ready for that."""
         workflow = did.workflow if isinstance(did, TurnEffects) else None
-        broadcast = None if workflow is None else workflow.broadcast
-        return broadcast is not None and broadcast.is_kept and not self.is_ready
+        if workflow is None:
+            return False
+        has_message = workflow.broadcast is not None and workflow.broadcast.is_kept
+        names_call = any(CALL_ID_METADATA in effect.metadata for effect in workflow.effects)
+        return (has_message or names_call) and not self.is_ready
 
     def _holds(self, host: Host, answer: Answer | Failure, *, has_to_wait: bool) -> bool:
         turn = self._kernel.live.get(answer[0])

@@ -187,6 +187,10 @@ class WorkflowRunner:
         self._reads.pop(number, None)
         return True
 
+    def turn_of(self, number: int) -> Turn | None:
+        """Returns the turn of one of the node's own calls; None if it has ended."""
+        return self._caller.calls.get(number)
+
     def is_in_flight(self, number: int) -> bool:
         """Whether one of the node's own calls has no reply yet."""
         return number in self._caller.calls

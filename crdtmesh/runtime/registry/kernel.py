@@ -16,6 +16,7 @@ from crdtmesh.runtime.abilities import FeatureGate
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.events import Event
 from crdtmesh.runtime.options import RuntimeOptions
+from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.placement import Placement
@@ -73,6 +74,7 @@ class Kernel:
         lease: says whether this node has a majority, and so which stored calls and jobs it may start.
         gate: says whether all members support the features that version 0.2.0 lacks.
         unreadable: the queued work that local hosts could not read.
+        crashes: decides which task is blamed for a host's crash.
         earlier_runs: the replica ids under which this node wrote before.
     """
 
@@ -89,6 +91,8 @@ class Kernel:
         self.view_tables: dict[ActorAddress, ViewTable] = {}
         self.gate: Final = FeatureGate()
         self.unreadable: Final = UnreadableWork()
+        self.crashes: Final = CrashBlame()
+        self._started_ns: Final = now_ns
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of
@@ -97,6 +101,16 @@ class Kernel:
     def agreed_ms(self) -> int:
         """The voters' median wall clock, in Unix milliseconds. Use it for steps that cannot be undone."""
         return self.replica.lease.clock.median_ms(self.now_ns, self.wall_ms)
+
+    @property
+    def is_uninformed(self) -> bool:
+        """Whether a majority may have acted while this node was down, and this node has not caught up with it."""
+        return not (self.lease.has_been_current or self.lease.is_current or self.lease.is_indispensable)
+
+    def came_due_unseen(self, due_ms: int) -> bool:
+        """Whether a delayed task came due before this node started, so that a majority may have run it unnoticed."""
+        started_ms = self.agreed_ms - (self.now_ns - self._started_ns) // 1_000_000
+        return 0 < due_ms <= started_ms and self.is_uninformed
 
     def awaits_rights(self, address: ActorAddress) -> bool:
         """Whether an actor's state is a bounded counter whose share this node has yet to reclaim after a restart."""

@@ -25,6 +25,7 @@ class LeaseView:
 
     Attributes:
         listeners: called when `state` has changed, or this node has made progress in fetching its peers' writes.
+        has_been_current: this node has caught up with a majority since it started.
     """
 
     def __init__(self, lease: Lease, node: str, now_ns: Callable[[], int]) -> None:
@@ -32,6 +33,7 @@ class LeaseView:
         self._node: Final = node
         self._now_ns: Final = now_ns
         self._version = lease.version
+        self.has_been_current = False
         self.listeners: Final[list[Callable[[], None]]] = []
 
     @property
@@ -48,6 +50,11 @@ class LeaseView:
     def is_current(self) -> bool:
         """Whether a majority of the voters has answered recently, and this node has fetched their writes."""
         return self.state is LeaseState.CURRENT
+
+    @property
+    def lacks_majority(self) -> bool:
+        """Whether no majority answers. That is not yet so if the lease was only unused, or the node is catching up."""
+        return not self.is_current and max(self._lease.until_ns, self._lease.waking_until_ns) <= self._now_ns()
 
     @property
     def is_survivor(self) -> bool:
@@ -118,6 +125,10 @@ class LeaseView:
         """Whether this node has all writes that each of these peers had when the given catch-up round began."""
         return self._lease.has_caught_up_with(round_number, peers)
 
+    def can_catch_up_with(self, peer: str) -> bool:
+        """Whether a linked peer takes part in catch-up rounds. A voter that is recovering a lost disk does not."""
+        return self._lease.may_be_asked(peer)
+
     def was_interrupted_within(self, duration_ns: int) -> bool:
         """Whether a peer recently became unreachable after it had listed writes that this node lacked."""
         interrupted_ns = self._lease.interrupted_ns
@@ -127,5 +138,6 @@ class LeaseView:
         """Calls `listeners` if the lease has changed since the last call. Progress of a catch-up counts as a change."""
         if self._version != self._lease.version:
             self._version = self._lease.version
+            self.has_been_current |= self._lease.state is LeaseState.CURRENT
             for listener in self.listeners:
                 listener()

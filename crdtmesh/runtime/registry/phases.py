@@ -109,6 +109,12 @@ class TimedTask(enum.IntEnum):
     """Publishes the durable messages that were held back until this node had learned the subscriptions."""
     REPEAT = enum.auto()
     """Repeats under a ballot the writes that reached a linearizable register without one (`routing.reproposals`)."""
+    RELAY = enum.auto()
+    """Looks for outbox calls that a failed node has left in a state (`durable.stranded_outboxes`)."""
+    LINKS = enum.auto()
+    """Looks for live nodes that are linked to too few voters (`durable.partial_links`)."""
+    SHARE = enum.auto()
+    """Records that a majority has this node's delayed calls (`durable.shared_calls`)."""
     RIGHTS = enum.auto()
     """Fetches rights of bounded counters, and resumes the decrements that wait for them."""
 

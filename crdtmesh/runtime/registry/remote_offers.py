@@ -23,6 +23,7 @@ class RemoteOffers:
 
     Attributes:
         read_only: live nodes whose disk has failed. They offer no actors and cannot complete any work.
+        minority: live nodes that are linked to too few voters. Their offers count only if no other node has the actor.
         ever_offered: whether the last announcement of any node, live or not, offers an actor.
     """
 
@@ -34,6 +35,8 @@ class RemoteOffers:
         self._consumers: dict[tuple[ActorAddress, str], list[tuple[str, int]]] = {}
         self._live: frozenset[str] = frozenset()
         self._by_node: Mapping[str, Offers] = {}
+        self._hosted_here: frozenset[ActorAddress] = frozenset()
+        self.minority: frozenset[str] = frozenset()
         self.read_only: Collection[str] = ()
         self.ever_offered: Callable[[ActorAddress], bool] = lambda _: False
 
@@ -42,8 +45,13 @@ class RemoteOffers:
         self._live, self._by_node = frozenset(offers), offers
         nodes: dict[ActorAddress, list[str]] = {}
         self._offers, self._by_actor, self._consumers = {}, {}, {}
+        replaceable = set(self._hosted_here)
+        if self.minority:
+            replaceable.update(offer.address for node in self._live - self.minority for offer in offers[node])
         for node in sorted(offers):
             for offer in offers[node]:
+                if node in self.minority and offer.address in replaceable:
+                    continue
                 nodes.setdefault(offer.address, []).append(node)
                 self._offers.setdefault(offer.address, offer)
                 self._by_actor.setdefault(offer.address, {})[node] = offer
@@ -55,6 +63,14 @@ class RemoteOffers:
                 self._last_with_retries[address] = offer
             else:
                 self._last_with_retries.pop(address, None)
+
+    def set_minority(self, nodes: frozenset[str], hosted_here: frozenset[ActorAddress]) -> bool:
+        """Sets `minority`, and the actors that this node can run in its place. Returns whether either has changed."""
+        if nodes == self.minority and hosted_here == self._hosted_here:
+            return False
+        self.minority, self._hosted_here = nodes, hosted_here
+        self.replace(self._by_node)
+        return True
 
     def nodes(self, address: ActorAddress) -> tuple[str, ...]:
         """Returns the sorted names of the other live nodes that host an actor or, for an instance, its template."""

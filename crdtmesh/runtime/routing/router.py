@@ -318,6 +318,9 @@ class Router:
         if host is None:
             message = f"a consumer of {address} at node {turn.node[:64]} has gone"
             self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, message)
+        elif not is_ours and not self._kernel.crashes.admit_forwarded(turn, host):
+            message = f"a consumer of {address} is running another task that may be crashing its host"
+            self._replies.fail(turn, ErrorCode.MAILBOX_FULL, Outcome.NOT_APPLIED, message)
         elif self.validator.decide_kind(turn, host.definition(address)):
             activation = self._lifecycle.consumer(host.definition(address), host, now_ns=now_ns)
             if activation is None:

@@ -1,8 +1,6 @@
 """Runs job attempts on this node's hosts: starts them, records progress and results, and isolates poison jobs.
 
-A job that crashes its host takes the other jobs of that host with it. As with other tasks (`durable.attempts`), a job
-that was running during two crashes is a *suspect*, and a crash counts against a job only if it was the only job or the
-only suspect of its host. A host runs one suspect at a time.
+A job that crashes its host takes the other jobs of that host with it. `registry.crash_blame` finds the culprit.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -10,7 +8,6 @@ from typing import Final
 
 from crdtmesh.common.call_metadata import ATTEMPT_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
-from crdtmesh.runtime.durable.attempts import SUSPECT_LOSSES, culprit_among
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
 from crdtmesh.runtime.durable.jobs.records import FAILOVER, Ending, Job, Kind, Run
@@ -18,6 +15,7 @@ from crdtmesh.runtime.durable.jobs.store import JobStore, Record
 from crdtmesh.runtime.durable.retry import JOB_DEFAULTS, decide, reason_of
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallExtra, CallFailure, HostId
+from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES, culprit_among
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Caller, Host, Turn
@@ -101,7 +99,6 @@ class Attempts:
         self._by_job: dict[str, Attempt] = {}
         self._by_call: dict[int, Attempt] = {}
         self._unwritten: dict[str, Attempt] = {}
-        self._suspects: dict[str, HostId] = {}
         # Attempts that have ended, but whose handler may still be running after a cancellation or timeout. Such a
         # handler counts toward its host's concurrency limit. `take_freed` removes an attempt once its handler has
         # returned.
@@ -119,10 +116,6 @@ class Attempts:
     def is_busy(self) -> bool:
         """Whether a job's handler is running or is still stopping, or its result has not been collected yet."""
         return bool(self._by_job or self._stopping) or self._caller.out is not None
-
-    def hosts_with_suspect(self) -> list[HostId]:
-        """Returns the hosts that are running a job that is suspected of crashing hosts."""
-        return list(self._suspects.values())
 
     def begin(self, record: Record, host: Host, *, is_failover: bool) -> bool:
         """Hands a job to a host. Returns False if the job's call is not stored, or the router does not admit it."""
@@ -148,7 +141,7 @@ class Attempts:
         attempt = Attempt(job, host.id, turn, definition.retry_policy(call.action))
         self._by_job[job.id] = self._by_call[self._last_call] = attempt
         if job.is_suspect:
-            self._suspects[job.id] = host.id
+            self._kernel.crashes.suspect_started(turn)
         timeout_ms = records.number_in(call.about.notes, "timeout_ms")
         turn.deadline_ns = now_ns + timeout_ms * MS_NS if timeout_ms else NEVER_NS
         self._turns.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
@@ -236,7 +229,6 @@ class Attempts:
     def _remove(self, attempt: Attempt) -> None:
         del self._by_job[attempt.job.id], self._by_call[attempt.turn.id]
         self._unwritten.pop(attempt.job.id, None)
-        self._suspects.pop(attempt.job.id, None)
         # Remove the turn's deadline. A timeout would let the host get another job although this handler may still be
         # running.
         attempt.turn.deadline_ns = NEVER_NS
@@ -270,6 +262,8 @@ class Attempts:
                 continue
             if not isinstance(ending, CallFailure):
                 self._agreement.propose(record, job._replace(ending=_within_limit(ending)))
+            elif attempt.turn in self._kernel.crashes.cleared:
+                self._wait(record, _after_crash(job), _HOST_LOST, 0)
             elif ending.code is ErrorCode.HOST_LOST:
                 lost.setdefault(attempt.host, []).append((record, job))
             else:
@@ -312,7 +306,7 @@ class Attempts:
         culprit = culprit_among([job.is_suspect for _, job in jobs])
         for position, (record, before) in enumerate(jobs):
             lost_count = before.run.lost_count
-            job = before._replace(run=Run(lost_count=lost_count), crashes=min(before.crashes + 1, SUSPECT_LOSSES))
+            job = _after_crash(before)
             if position != culprit:
                 self._wait(record, job, _HOST_LOST, 0)
             elif retry := decide(JOB_DEFAULTS, None, _HOST_LOST, attempts=lost_count, age_ms=0, name=job.id):
@@ -326,6 +320,10 @@ class Attempts:
         self._store.write(record, job)
         if delay_ns:
             self._retry_after(job, delay_ns)
+
+
+def _after_crash(job: Job) -> Job:
+    return job._replace(run=Run(lost_count=job.run.lost_count), crashes=min(job.crashes + 1, SUSPECT_LOSSES))
 
 
 def _within_limit(result: tuple[str, bytes]) -> Ending:

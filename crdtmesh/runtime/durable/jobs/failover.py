@@ -47,8 +47,8 @@ class Failover:
         self.failed: frozenset[str] = frozenset()
 
     def is_missing(self, node: str) -> bool:
-        """Whether a node cannot finish its jobs, because it is gone or its disk has failed."""
-        if self._lease.is_survivor and node in self._lease.voters:
+        """Whether a node cannot finish its jobs, because it is gone, lacks links to a majority, or has no disk."""
+        if node in self._offers.minority or (self._lease.is_survivor and node in self._lease.voters):
             return True
         is_linked = node in self._routes.reachable and node not in self._offers.read_only
         return not is_linked and not self._offers.is_live(node)
@@ -73,6 +73,8 @@ class Failover:
             return False
         if self._lease.is_survivor:
             return True
+        if node in self._offers.minority:
+            return self._lease.may_take_over
         if node not in self._offers.read_only and not self._witnesses.is_missing(node):
             return False
         return self._lease.may_take_over and since_ns + MISSING_NS <= self._kernel.now_ns
@@ -93,7 +95,7 @@ class Failover:
         """
         if not job.is_local or job.node == self._here:
             return False
-        return job.node in self._lease.voters or not self.is_orphan(job)
+        return job.node in self._lease.voters or job.node in self._offers.minority or not self.is_orphan(job)
 
     def is_successor(self, job: Job) -> bool:
         """Whether this node is the one that should take over a job of a failed owner.
@@ -103,7 +105,7 @@ class Failover:
         """
         address = ActorAddress(MESH_SYSTEM, job.id)
         has_host, offering = self._hosts.has_host(job.actor), self._offers.nodes(job.actor)
-        voters = self._lease.voters
+        voters = self._lease.voters - self._offers.minority
         if self._here not in voters or self.is_protected(job):
             return False
         offers = self._offers.by_node(job.actor)
@@ -112,6 +114,6 @@ class Failover:
             return has_host and self._kernel.placement.owns(address, able)
         # Only voters may take over a job, and no voter has a host for this actor. One voter takes the job anyway. It
         # can pass the job to a non-voter that has a host, or finalize an outcome that the owner had proposed.
-        is_useful = bool(offering) or job.ending is not None
+        is_useful = not self._offers.minority.issuperset(offering) or job.ending is not None
         linked = sorted(node for node in voters.intersection(self._routes.reachable) if not self.is_missing(node))
         return is_useful and self._kernel.placement.owns(address, linked)

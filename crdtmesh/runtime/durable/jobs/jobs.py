@@ -92,7 +92,9 @@ class Jobs:
         self._ready = ReadyJobs()
         self._initialization = Initialization(kernel, lifecycle)
         self._failover = Failover(kernel, store, instances, router.routes, witnesses)
-        self._slots = Slots(kernel, store, instances=instances, routes=router.routes, router=router)
+        self._slots = Slots(
+            kernel, store, instances=instances, routes=router.routes, router=router, witnesses=witnesses
+        )
         self._agreement = JobAgreement(kernel, store, self._failover, self._review_after)
         self._attempts = Attempts(
             kernel, store, self._agreement, router=router, turns=turns, retry_after=self._retry_after
@@ -323,7 +325,10 @@ class Jobs:
         if job.id in self._store.marked_running or job.id in self._attempts or self._index.is_delayed(job.id):
             return None
         is_owner = self._may_start_as_owner(job)
-        if not is_owner and not self._may_start_as_survivor(job):
+        is_left_to_majority = is_owner and not job.is_local and self._kernel.came_due_unseen(job.due_ms)
+        if is_left_to_majority:
+            self._on_lease[job.id] = None
+        if is_left_to_majority or not (is_owner or self._may_start_as_survivor(job)):
             return None
         if any(each.run.is_running and not self._failover.is_missing(each.node) for each in record.failovers):
             self._review_after(job.id, CHECK_NS)  # the other of two voters started it during a partition
@@ -391,12 +396,14 @@ class Jobs:
         """
         job = record.job
         is_owner = self._may_start_as_owner(job)
-        place = self._slots.choose(job, self._attempts.hosts_with_suspect(), may_transfer=is_owner)
+        place = self._slots.choose(job, self._kernel.crashes.hosts_with_suspect(), may_transfer=is_owner)
         if isinstance(place, Host):
             is_ready = self._initialization.prepare(job.kind, place)
             return is_ready and self._attempts.begin(record, place, is_failover=not is_owner)
         if place is not None:
-            self._store.write(record, job._replace(node=place, due_ms=0, is_placed=True))
+            # Only an owner clears `is_local`. If the new owner has just died, nobody could take the job over.
+            is_local = job.is_local and self._lease.lacks_majority
+            self._store.write(record, job._replace(node=place, due_ms=0, is_placed=True, is_local=is_local))
             return True
         failure = self._slots.failure_of(job) if is_owner else None
         if failure is None:

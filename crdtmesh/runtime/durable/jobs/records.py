@@ -36,10 +36,10 @@ from crdtmesh.replication.state.durable_calls import CALL_TYPE, CALLS_MARK, JOB_
 from crdtmesh.replication.state.operation_ids import SEPARATOR
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import MESH_SYSTEM
-from crdtmesh.runtime.durable.attempts import SUSPECT_LOSSES
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.refusals import with_refusal
+from crdtmesh.runtime.registry.crash_blame import SUSPECT_LOSSES
 
 Kind: TypeAlias = tuple[ActorAddress, str]
 """A job's actor and action. Jobs that agree in both share a queue and a concurrency limit."""

@@ -14,6 +14,7 @@ from crdtmesh.runtime.durable.jobs.initialization import pending_init
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.retry import UNKNOWN_ACTOR_NS, UNREADABLE_PREFIX, UPGRADE_MS_MAX
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, HostId
 from crdtmesh.runtime.registry.instances import Instances
@@ -34,7 +35,14 @@ class Slots:
     """Chooses a host or another node for a job, by free capacity. A *slot* is the capacity to run one job."""
 
     def __init__(
-        self, kernel: Kernel, store: JobStore, *, instances: Instances, routes: PeerCalls, router: Router
+        self,
+        kernel: Kernel,
+        store: JobStore,
+        *,
+        instances: Instances,
+        routes: PeerCalls,
+        router: Router,
+        witnesses: Witnesses,
     ) -> None:
         self._kernel = kernel
         self._store = store
@@ -42,6 +50,7 @@ class Slots:
         self._offers = instances.remote_offers
         self._routes = routes
         self._router = router
+        self._witnesses = witnesses
         self._held_until: dict[Kind, int] = {}
         self._started_ns = kernel.now_ns
 
@@ -144,7 +153,7 @@ class Slots:
             if not _can_run(offer.actions, offer.state, job):
                 continue
             slots = (offer.job_hosts or 0) * dict(offer.limits).get(job.action, JOB_CONCURRENCY_DEFAULT)
-            if slots and node in self._routes.reachable:
+            if slots and (node in self._routes.reachable or self._witnesses.has_majority(node)):
                 found.append((self._store.index.load(job.kind, node) / slots, node))
         return found
 

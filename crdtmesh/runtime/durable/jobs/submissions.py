@@ -105,8 +105,8 @@ class Submissions:
         lease = self._kernel.lease
         is_only_voter = lease.is_current and lease.voters <= {job.node}
         if is_new or (is_only_voter and self._kernel.replica.promised(key_of(job.id)) == NO_BALLOT):
-            return job._replace(label=BALLOT, is_local=not lease.is_current)
-        return job._replace(label=SUBMITTED + job.node, is_local=not lease.is_current, is_claimed=False)
+            return job._replace(label=BALLOT, is_local=lease.lacks_majority)
+        return job._replace(label=SUBMITTED + job.node, is_local=lease.lacks_majority, is_claimed=False)
 
     def _problem(self, job: Job) -> tuple[ErrorCode, str] | None:
         """Returns why a new job is refused, or None."""

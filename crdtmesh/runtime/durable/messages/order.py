@@ -84,8 +84,10 @@ class MessageOrder:
         linked = self._linked()
         may_wait = kernel.now_ns < arrived_ns + MISSING_NS_MAX or kernel.lease.was_interrupted_within(MISSING_NS_MAX)
         # A read-only peer does not answer catch-up requests, so it is left out. A voter that does not count toward
-        # quorum yet does not answer either. If this node has no majority, the wait below therefore has a time limit.
+        # quorum yet does not answer either, so the wait for it has a time limit.
         working = [peer for peer in linked if peer not in self._remote_offers.read_only]
+        if not may_wait:
+            working = [peer for peer in working if kernel.lease.can_catch_up_with(peer)]
         if not kernel.lease.has_caught_up_with(self._round, working):
             return kernel.lease.is_current or may_wait
         others = (kernel.lease.voters | self._remote_offers.live) - {kernel.placement.node}

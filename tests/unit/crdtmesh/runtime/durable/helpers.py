@@ -28,11 +28,11 @@ def later(node: Node, delay_ms: int) -> CallExtra:
     return CallExtra({"trace": "1"}, STOCK, scheduled_ms=node.wall_ms + delay_ms)
 
 
-def restart(node: Node) -> None:
+def restart(node: Node, *, now_ns: int = 0) -> None:
     """A new runtime on the state of the old one, without hosts."""
     placement = Placement(node.name, b"key")
     node.runtime = Runtime(
-        RuntimeOptions(), placement=placement, replica=node.replica, encode_state=lambda *_: b"", now_ns=0
+        RuntimeOptions(), placement=placement, replica=node.replica, encode_state=lambda *_: b"", now_ns=now_ns
     )
 
 
