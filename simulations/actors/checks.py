@@ -142,7 +142,7 @@ def delayed_calls_run(actor_history: ActorHistory, history: History, finals: Fin
 
 
 def outbox_calls_run(actor_history: ActorHistory, history: History, finals: Finals) -> list[str]:
-    """A delayed call that a turn requested runs if the turn was acknowledged.
+    """A delayed call that a turn requested runs if the turn took effect, whether or not its caller got a reply.
 
     A clock that was far ahead during the turn may postpone the call by its error.
     """
@@ -151,7 +151,7 @@ def outbox_calls_run(actor_history: ActorHistory, history: History, finals: Fina
         for call in _ringing(actor_history, history)
         if call.rings_ms <= actor_history.due_by_ms + DRIFT_MS_MAX
         for node, stored in finals.items()
-        if call.outcome is Outcome.OK and call.number in stored[call.actor.name].state
+        if call.number in stored[call.actor.name].state
         if call.number not in stored[GONG].state
     ]
 

@@ -15,11 +15,12 @@ from simulations.world.network import Path
 
 
 @contextlib.contextmanager
-def _settled(seed: int, nodes: int) -> Iterator[tuple[Run, JobWork]]:
+def _settled(seed: int, nodes: int, hostless: int = 0) -> Iterator[tuple[Run, JobWork]]:
     """Yields a mesh without clients, in which all nodes are current."""
     plan = RunPlan(
         seed=seed,
         nodes=nodes,
+        hostless=hostless,
         faulty_ns=0,
         workload=WorkloadPlan(clients=0),
         jobs=JobPlan(clients=0, limit=8),
@@ -74,3 +75,15 @@ def local_job_reaches_the_majority(seed: int) -> list[str]:
         network.heal(_between("n1", "n2", *majority))
         run.advance(10)
         return _verdict(run, work, job) + stalled
+
+
+def idle_node_submits_to_a_dead_worker(seed: int) -> list[str]:
+    """A node without a host has not needed its lease for a minute. It passes jobs to a worker that has just died."""
+    with _settled(seed, 3, hostless=1) as (run, work):
+        run.advance(66)
+        run.cluster.network.cut(_between("n1", "n2", "n3"))
+        run.cluster.crash("n1", wipe=False)
+        for _ in range(6):
+            work.submit("n3", work_ms=10)
+        run.advance(30)
+        return _verdict(run, work)

@@ -19,13 +19,14 @@ from crdtmesh.sdk.actors.decorators import action
 from crdtmesh.sdk.actors.retry import Retry
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
+from simulations.checks.connectivity import Connectivity, has_good_links
 from simulations.clients.history import History
 from simulations.flows import job_checks
 from simulations.flows.endpoint import Nodes
 from simulations.flows.job_checks import NOTICE_NS
 from simulations.flows.job_clients import DELAY_MS_MAX, JobClient, JobEndpoint
 from simulations.flows.job_history import ATTEMPTS, BAKE, CANCELLED, OVEN, Execution, Order, Report
-from simulations.runs.plan import JobPlan
+from simulations.runs.plan import RunPlan
 from simulations.world.clocks import MachineClock
 from simulations.world.network import Path
 from simulations.world.node import SimulatedNode
@@ -65,9 +66,19 @@ class JobWork(Workload):
     """
 
     def __init__(
-        self, plan: JobPlan, mesh: Mesh, *, scheduler: Scheduler, streams: SeedStreams, trace: Trace, history: History
+        self,
+        run_plan: RunPlan,
+        mesh: Mesh,
+        *,
+        scheduler: Scheduler,
+        streams: SeedStreams,
+        trace: Trace,
+        history: History,
     ) -> None:
-        self._plan = plan
+        assert run_plan.jobs is not None
+        self._plan = plan = run_plan.jobs
+        self._has_good_links = has_good_links(run_plan)
+        self._connectivity = Connectivity()
         self._job_ns_max = plan.job_ns_max
         self._mesh = mesh
         self._scheduler = scheduler
@@ -194,17 +205,27 @@ class JobWork(Workload):
             outcome=_outcome_of(job),
             generation=job.generation,
             voters=voters,
-            decider=job.node if job.is_local or voters <= 2 or job.label.startswith(FAILOVER) else "",
-            is_local=job.is_local,
+            decider=job.node if self._is_local(order, job) or voters <= 2 or job.label.startswith(FAILOVER) else "",
+            is_local=self._is_local(order, job),
             is_provisional=self._is_provisional(order, job),
         )
         order.reports.append(report)
+
+    def _is_local(self, order: Order, job: Job) -> bool:
+        """Whether a job was accepted without a majority. The job's flag counts only if the network can explain it."""
+        return job.is_local and not (self._has_good_links and self._was_submitted_in_a_majority(order))
+
+    def _was_submitted_in_a_majority(self, order: Order) -> bool:
+        return all(
+            node in self._connectivity.majority_throughout(at_ns - NOTICE_NS, at_ns + NOTICE_NS)
+            for node, at_ns in order.submitted_at.items()
+        )
 
     def _is_provisional(self, order: Order, job: Job) -> bool:
         """Whether an outcome was decided in a partition in which another node may decide too."""
         if job.label.startswith(FAILOVER):  # exactly two voters, one of which has missed the other
             return self._survived_ns >= min(order.submitted_at.values())
-        return job.is_local and len(order.submitted_at) > 1
+        return self._is_local(order, job) and len(order.submitted_at) > 1
 
     def _apply_limits(self, order: Order) -> None:
         """Marks the anomalies that faults excuse: outcomes on lost disks, and takeovers from missing nodes."""
@@ -258,6 +279,7 @@ class JobWork(Workload):
         self._scheduler.after(SECOND_NS, self._sample)
         self._note_leases()
         self._note_missing()
+        self._connectivity.sample(self._mesh, self._history, self._scheduler.now_ns)
         waiting = list(self._waiting_beside_a_free_slot())
         self._stalls = {number: self._stalls.get(number, 0) + 1 for number in waiting}
         for number in waiting:
@@ -324,8 +346,13 @@ class JobWork(Workload):
 
     def awaited_voters(self) -> set[str]:
         """Returns the departed voters that own an unfinished job that was accepted without a majority."""
-        jobs = [node.engine.runtime.jobs.find(order.id) for node in self._ready_nodes()[:1] for order in self._orders]
-        return {job.node for job in jobs if job is not None and job.is_local and not job.is_final} - {*self._mesh.names}
+        found = [
+            (order, node.engine.runtime.jobs.find(order.id))
+            for node in self._ready_nodes()[:1]
+            for order in self._orders
+        ]
+        owners = {job.node for order, job in found if job and self._is_local(order, job) and not job.is_final}
+        return owners - {*self._mesh.names}
 
     def unfinished(self) -> list[str]:
         """Returns acknowledged jobs that have no outcome yet."""
@@ -348,19 +375,23 @@ class JobWork(Workload):
                 return  # the only copy may be on the node that is down
             if job is not None and job.due_ms > node.engine.agreed_ms() + DELAY_MS_MAX:
                 return  # the voters' clock is wrong, or the node that set the due time had no reading of it
-            if job is not None and self._waits_for_a_stopped_node(node, job):
+            if job is not None and self._waits_for_a_stopped_node(node, order, job):
                 return
             if job is None or not job.is_final:
                 yield f"{order.id} is {job and (job.phase.value, job.node, job.label)} on {node.name}"
                 return
 
-    def _waits_for_a_stopped_node(self, node: SimulatedNode, job: Job) -> bool:
+    def _waits_for_a_stopped_node(self, node: SimulatedNode, order: Order, job: Job) -> bool:
         """Whether a node is down that the job may need: for a majority, as its local owner, or for its call."""
         if len(self._mesh.nodes) == len(self._mesh.names):
             return False
         if any(each.engine.replica.lease.state is LeaseState.ISOLATED for each in self._ready_nodes()):
             return True
-        is_protected = job.is_local and job.node not in self._mesh.nodes and len(node.engine.replica.lease.voters) > 2
+        is_protected = (
+            self._is_local(order, job)
+            and job.node not in self._mesh.nodes
+            and len(node.engine.replica.lease.voters) > 2
+        )
         return is_protected or (not job.is_final and node.engine.replica.peek(job.call_key) is None)
 
     def verdict(self, *, was_fault_free: bool) -> list[str]:

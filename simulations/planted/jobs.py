@@ -14,6 +14,7 @@ from crdtmesh.runtime.durable.jobs.ready import ReadyJobs
 from crdtmesh.runtime.durable.jobs.records import Job, Kind
 from crdtmesh.runtime.durable.jobs.store import Record
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
+from crdtmesh.runtime.registry.crash_blame import CrashBlame
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Host
 from simulations.flows import job_stories
@@ -127,7 +128,13 @@ def blame_every_job_for_a_crash(patch: Patch) -> None:
             original(self, [(record, job)])
 
     patch.setattr(Attempts, "_crashed", crashed)
-    patch.setattr(Attempts, "hosts_with_suspect", lambda self: [])
+    patch.setattr(CrashBlame, "hosts_with_suspect", lambda self: [])
+    patch.setattr(CrashBlame, "host_lost", lambda self, host: None)
+
+
+def mistake_an_unused_lease_for_isolation(patch: Patch) -> None:
+    """Violates: a majority may take over every job that one of its nodes has accepted."""
+    patch.setattr(LeaseView, "lacks_majority", property(lambda self: not self.is_current))
 
 
 def _only(plan: RunPlan, jobs: JobPlan, faults: FaultPlan, **changes: Any) -> RunPlan:
@@ -192,6 +199,7 @@ PLANTED: Sequence[Planted] = (
     Planted(confirm_job_outcomes_under_old_ballots, short_jobs),
     Planted(free_a_slot_before_its_handler_has_ended, one_slot),
     Planted(let_the_survivor_of_two_wait, one_of_two_stays_down),
+    Planted(mistake_an_unused_lease_for_isolation, history=job_stories.idle_node_submits_to_a_dead_worker),
     Planted(never_take_over_jobs, an_owner_stays_down, first=2),
     Planted(overwrite_a_proposed_job_outcome, short_jobs),
     Planted(report_job_outcomes_unconfirmed, jobs_in_partitions),

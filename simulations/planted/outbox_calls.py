@@ -13,6 +13,7 @@ from crdtmesh.runtime.durable.cron_schedules import CronSchedules
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.scheduled_calls import schedule_in
+from crdtmesh.runtime.durable.stranded_outboxes import StrandedOutboxes
 from crdtmesh.runtime.messages import STATE_CHANGED, CallFailure
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -29,6 +30,11 @@ from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
 from simulations.runs.plan import FaultPlan, PathShape, RunPlan, WorkloadPlan
 from simulations.world.scheduler import MILLISECOND_NS, SECOND_NS
+
+
+def leave_outbox_calls_stranded(patch: Patch) -> None:
+    """Violates: the outbox calls of a committed turn start without another call of their actor."""
+    patch.setattr(StrandedOutboxes, "_check", lambda self, key: None)
 
 
 def keep_calls_by_commits_of_their_own(patch: Patch) -> None:
@@ -196,6 +202,7 @@ PLANTED: Sequence[Planted] = (
     Planted(keep_calls_before_their_turn_counts, scenario="outbox_call_of_a_lost_turn"),
     Planted(keep_calls_by_commits_of_their_own, turns_leave_calls, first=4),
     Planted(keep_the_call_of_a_tick_by_a_commit_of_its_own, owners_of_schedules_end, first=5),
+    Planted(leave_outbox_calls_stranded, scenario="crashed_before_the_relay"),
     Planted(run_ticks_before_they_are_agreed_on, schedules_are_split, first=10),
 )
 """One for each of the rules that `tests/property/kept_call_model.py` has."""

@@ -10,7 +10,9 @@ from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_list import ListedCall
 from crdtmesh.runtime.durable.dispatcher import Dispatcher, _Run
 from crdtmesh.runtime.durable.ownership import Ownership, Permit, Queue
+from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.retry import Retry
+from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
@@ -69,6 +71,16 @@ def leave_the_tasks_of_the_other_voter(patch: Patch) -> None:
 def ignore_the_stand_in(patch: Patch) -> None:
     """Violates: an owner that returns waits for the tasks that another node has started without a majority."""
     patch.setattr(Ownership, "_has_stand_in", lambda self, name: False)
+
+
+def stand_in_beside_a_majority(patch: Patch) -> None:
+    """Violates: a node that reaches a majority through a peer leaves its tasks to that majority."""
+    patch.setattr(PartialLinks, "majority_nodes", lambda self: frozenset())
+
+
+def wait_for_an_owner_without_a_majority(patch: Patch) -> None:
+    """Violates: a majority takes over the work of a live node that is linked to too few voters."""
+    patch.setattr(Witnesses, "lacks_majority", lambda self, node: False)
 
 
 def pin_no_task(patch: Patch) -> None:
@@ -156,11 +168,13 @@ PLANTED: Sequence[Planted] = (
     Planted(pin_no_task, history=stories.operation_id_expires),
     Planted(run_all_tasks_without_a_majority, history=stories.owner_is_isolated),
     Planted(run_no_task_without_a_majority, history=stories.owner_is_isolated),
+    Planted(stand_in_beside_a_majority, history=stories.node_without_a_host_reaches_only_the_owner),
     Planted(start_a_task_that_was_removed_meanwhile, history=stories.next_owner_lacks_a_removal),
     Planted(start_tasks_without_a_lease, history=stories.owner_resumes),
     Planted(take_over_by_the_own_view, history=stories.isolated_node_returns_during_a_long_call),
     Planted(transfer_a_busy_queue, history=stories.owner_returns_during_a_long_call),
     Planted(trust_the_own_clock, history=stories.one_clock_jumps),
+    Planted(wait_for_an_owner_without_a_majority, history=stories.owner_reaches_only_one_voter),
     Planted(withhold_only_the_calls_that_have_arrived, history=stories.call_is_cancelled_in_transit),
 )
 """The bugs of this module."""

@@ -170,7 +170,7 @@ class Run:
         if plan.messages is not None:
             found += message_workloads(plan, plan.messages, self.cluster, **shared)
         if plan.jobs is not None:
-            found.append(JobWork(plan.jobs, self.cluster, **shared))
+            found.append(JobWork(plan, self.cluster, **shared))
         if plan.blackbox is not None:
             found.append(BlackBoxWork(plan.blackbox, self.cluster, **shared))
         return found

@@ -32,14 +32,14 @@ def _lose(mesh: Run) -> list[str]:
     mesh.start()
     mesh.advance(10)
     work = next(each for each in cluster.workloads if isinstance(each, ActorWork))
-    _call(mesh, work, cluster.names[0], rings=False)
+    call_ledger(mesh, work, cluster.names[0], rings=False)
     mesh.advance(1)
     owner = work.actor_history.runs[-1].node
     cut = around(owner, cluster.names)
     cluster.network.cut(cut)
-    _call(mesh, work, owner, rings=True)
+    call_ledger(mesh, work, owner, rings=True)
     mesh.advance(15)
-    _call(mesh, work, next(name for name in cluster.names if name != owner), rings=False)
+    call_ledger(mesh, work, next(name for name in cluster.names if name != owner), rings=False)
     mesh.advance(5)
     cluster.network.heal(cut)
     mesh.advance(30)
@@ -51,7 +51,8 @@ def _lose(mesh: Run) -> list[str]:
     ]
 
 
-def _call(mesh: Run, work: ActorWork, node: str, *, rings: bool) -> None:
+def call_ledger(mesh: Run, work: ActorWork, node: str, *, rings: bool) -> None:
+    """Calls the first ledger at a node. With `rings`, its turn requests an outbox call."""
     now_ns = mesh.cluster.scheduler.now_ns
     number = len(work.actor_history.calls)
     call = ActorCall(

@@ -129,6 +129,24 @@ def starts_in_time(task_history: TaskHistory, history: History, finals: Finals) 
             yield f"call {task.number} of {task.target} waited for {START_NS // SECOND_NS} s in a healthy mesh"
 
 
+def majority_makes_progress(task_history: TaskHistory, history: History, finals: Finals) -> Iterator[str]:
+    """A connected majority with a host starts its due calls, whatever links and hosts the other nodes have."""
+    del finals
+    if history.clocks_erred or not task_history.has_good_links:
+        return
+    for task in task_history.tasks:
+        if task.outcome is not Outcome.OK or task.may_be_cancelled or task.target == HERMIT:
+            continue
+        due_ns = task.answered_ns + task.delay_ms * MILLISECOND_NS
+        end_ns = due_ns + START_NS
+        if task.runs and task.runs[0].began_ns <= end_ns + _busy_ns(task_history, task):
+            continue
+        majority = task_history.connectivity.majority_throughout(due_ns, end_ns)
+        has_host = any(not task_history.hostless.during(node, due_ns, end_ns) for node in majority)
+        if task.node in majority and has_host and not _lost_a_disk(history, task.sent_ns):
+            yield f"call {task.number} of {task.target} did not start, although {sorted(majority)} were connected"
+
+
 CHECKERS: Final = (
     unfinished,
     refused_never_runs,
@@ -138,6 +156,7 @@ CHECKERS: Final = (
     dead_only_when_exhausted,
     cancelled_never_runs,
     starts_in_time,
+    majority_makes_progress,
 )
 
 

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from simulations.checks.connectivity import Connectivity
 from simulations.clients.history import Outcome
 
 
@@ -97,6 +98,7 @@ class TaskHistory:
         isolated: when a node was running, but had links to less than a majority of three or more voters.
         unlinked: when a node lacked a link to a running node.
         hostless: when a node had no host.
+        connectivity: which nodes formed a connected majority.
         voters_min: the size of the shortest voter list with several voters that any node has had.
         has_good_links: whether links and disks have no random losses or delays.
     """
@@ -106,6 +108,7 @@ class TaskHistory:
     isolated: FaultIntervals = field(default_factory=FaultIntervals)
     unlinked: FaultIntervals = field(default_factory=FaultIntervals)
     hostless: FaultIntervals = field(default_factory=FaultIntervals)
+    connectivity: Connectivity = field(default_factory=Connectivity)
     voters_min: int = 64
     has_good_links: bool = False
 

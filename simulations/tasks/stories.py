@@ -52,6 +52,10 @@ class Story:
         yield
         self.cluster.network.heal(paths)
 
+    def leave_one_link(self, node: str, peer: str) -> None:
+        """Partitions a node from all others except one, through which gossip keeps it alive."""
+        self.cluster.network.cut([path for path in around(node, self.cluster.names) if peer not in path])
+
     def wait_for(self, is_reached: Callable[[], object], seconds: float, *, step: float = 0.1) -> None:
         """Advances time until a condition holds, for at most `seconds`."""
         for _ in range(round(seconds / step)):
@@ -78,12 +82,12 @@ class Story:
 
 
 @contextlib.contextmanager
-def _story(seed: int, target: str = TALLY, nodes: int = 3, **replication: Any) -> Iterator[Story]:
+def _story(seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, **replication: Any) -> Iterator[Story]:
     plan = RunPlan(
         seed=seed, nodes=nodes, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0)
     )
     options = ReplicationOptions(expected_nodes=nodes, **replication)
-    with contextlib.closing(Run(replace(plan, replication=options))) as run:
+    with contextlib.closing(Run(replace(plan, replication=options, hostless=hostless))) as run:
         yield Story(run, target)
 
 
@@ -147,6 +151,34 @@ def owner_is_isolated(seed: int) -> list[str]:
             stalled = [] if own.runs else ["the isolated node did not run its own call"]
         story.advance(12)
         return story.verdict(theirs, own) + stalled
+
+
+def node_without_a_host_reaches_only_the_owner(seed: int) -> list[str]:
+    """A node without a majority accepts a call. The owner, its only peer, must run that call once, and later calls."""
+    with _story(seed, nodes=4, hostless=1) as story:
+        laptop = story.cluster.names[-1]
+        story.leave_one_link(laptop, story.owner)
+        story.advance(14)
+        first = story.submit(laptop)
+        story.advance(12)
+        later = [story.submit(node) for node in (laptop, story.owner)]
+        story.advance(1)
+        last = story.submit(story.owner)
+        story.wait_for(lambda: last.has_succeeded, 27)
+        return story.verdict(first, *later, last)
+
+
+def owner_reaches_only_one_voter(seed: int) -> list[str]:
+    """An owner stays alive without a majority. The others must take over its queue, or its single-writer actor."""
+    violations: list[str] = []
+    for target in (TALLY, VAULT):
+        with _story(seed, target, nodes=4) as story:
+            story.leave_one_link(story.owner, story.others[0])
+            story.advance(3)
+            tasks = [story.submit(node) for node in story.cluster.names]
+            story.advance(27)
+            violations += story.verdict(*tasks)
+    return violations
 
 
 def one_of_two_returns(seed: int) -> list[str]:

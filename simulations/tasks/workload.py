@@ -14,9 +14,10 @@ from crdtmesh.runtime.messages import STATE_CHANGED, CallExtra, ReplyColumns
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.sdk.actors.system import System
 from crdtmesh.wire import payloads
+from simulations.checks.connectivity import has_good_links
 from simulations.clients.history import History, Outcome, outcome_of_failure
 from simulations.clients.workload import SYSTEM
-from simulations.runs.plan import DiskShape, PathShape, RunPlan
+from simulations.runs.plan import RunPlan
 from simulations.tasks import actors
 from simulations.tasks.checks import Finals, check_tasks, unfinished
 from simulations.tasks.history import Task, TaskHistory
@@ -80,8 +81,7 @@ class TaskWork(Workload):
         self._is_stopped = False
         # The calls that a wrong clock has postponed. The run does not wait for them.
         self._postponed: set[int] = set()
-        is_plain = (plan.segments, plan.payload_loss, plan.disk) == (PathShape(), None, DiskShape())
-        self.task_history = TaskHistory(has_good_links=is_plain and not (plan.faults.slow_spells or plan.faults.stalls))
+        self.task_history = TaskHistory(has_good_links=has_good_links(plan))
         self._hosts: dict[str, int] = {}
 
     # --- `Workload`
@@ -234,6 +234,7 @@ class TaskWork(Workload):
 
     def _sample(self) -> None:
         task_history, now_ns = self.task_history, self._scheduler.now_ns
+        task_history.connectivity.sample(self._mesh, self._history, now_ns)
         span = now_ns - SAMPLE_NS, now_ns + SAMPLE_NS
         ready = {name: node for name, node in self._mesh.nodes.items() if node.is_ready}
         for name in self._mesh.names:

@@ -14,6 +14,7 @@ RULES = {  # name: (rule, case that shows what happens without it)
     "acquire": ("a new owner catches up, also with the previous owner, before it starts a task", "call"),
     "lease": ("a node that has not heard from a majority starts only work that was submitted there", "call"),
     "rejoin": ("after a start, a pause or a partition a node catches up before it starts a task", "call"),
+    "shared": ("a node that starts without a majority leaves its replicated overdue tasks alone", "offline start"),
     "stand-in": ("an owner that returns waits while the other of two voters lists its queue", "two voters"),
     "stand-down": ("when a queue leaves that list, its owner catches up again", "two voters"),
     "verdict": ("a node acts only on failures that it detected while it had a majority", "job"),
@@ -206,6 +207,44 @@ class TwoVoters(NamedTuple):
             yield "n1 receives the empty list", self._replace(n1=n1, listed=(False, False))
 
 
+class OfflineStart(NamedTuple):
+    """A delayed call of n0, which stops, and starts with or without a network. The other nodes are a majority."""
+
+    n0: str = "current"  # "stopped", "offline" (since its start), "partitioned" or "current"
+    copy: str = ""  # at the majority: "", "open" or "ended"
+    is_marked: bool = False  # n0's watermark covers the call
+    due: str = ""  # what n0 was when the call came due
+    is_unseen: bool = False  # it was due before n0's latest start
+    is_ended_at_n0: bool = False
+    has_returned: bool = False  # n0 has caught up since the call came due
+    wrong: str = ""
+
+    def steps(self, has: dict[str, bool]) -> Steps:
+        if not self.due:
+            yield "the call comes due", self._replace(due=self.n0)
+        if self.copy == "open":
+            yield "the majority runs or cancels it", self._replace(copy="ended")
+        if self.n0 == "stopped":
+            yield "n0 starts without a majority", self._replace(n0="offline", is_unseen=bool(self.due))
+            return
+        yield "n0 stops", self._replace(n0="stopped")
+        is_ended = self.is_ended_at_n0 or self.copy == "ended"
+        yield "n0 catches up", self._replace(n0="current", is_ended_at_n0=is_ended, has_returned=bool(self.due))
+        if self.n0 == "current":
+            yield "n0 is partitioned", self._replace(n0="partitioned")
+            yield "the call is replicated", self._replace(copy=self.copy or "open")
+            yield "n0 advances its watermark", self._replace(is_marked=bool(self.copy))
+        elif self.due and not self.is_ended_at_n0:
+            yield self.without_majority(has)
+
+    def without_majority(self, has: dict[str, bool]) -> tuple[str, Any]:
+        if has["shared"] and self.n0 == "offline" and self.is_marked and self.is_unseen:
+            return "n0 leaves the call alone", self._replace(wrong="" if self.copy else "no other node has the call")
+        was_handed_over = self.is_marked and self.due == "stopped" and not self.has_returned
+        wrong = "n0 repeats a call that came due while it was down" if was_handed_over and self.copy == "ended" else ""
+        return "n0 runs the call", self._replace(is_ended_at_n0=True, wrong=wrong)
+
+
 class Record(NamedTuple):
     """A job's record. The greatest one wins."""
 
@@ -357,6 +396,7 @@ CASES = {
     "job": Job(False, frozenset({0, "cancel", "transfer"}), 2),
     "job, two faults": Job(False, NONE, 2, Net(faults=2), (Record(0, 0, 0),) * 3, own=frozenset({0})),
     "named job": Job(True, frozenset({0, 1}), 2),
+    "offline start": OfflineStart(),
     "opaque": Opaque(),
     "two voters": TwoVoters(),
 }

@@ -10,7 +10,7 @@ def test_no_order_of_steps_breaks_the_contract_with_all_rules(case):
     states, history = search(CASES[case], without="")
 
     assert [] == history
-    assert states > (50 if case == "two voters" else 10_000)
+    assert states > (50 if case in ("two voters", "offline start") else 10_000)
 
 
 @pytest.mark.parametrize("rule", RULES)
