@@ -67,6 +67,11 @@ def announcement(
     ]
     if consumers:
         entry["consumers"] = consumers
+    events: list[PlainValue] = [
+        [offer.address.system, offer.address.name, list(offer.events)] for offer in offers if offer.events
+    ]
+    if events:
+        entry["events"] = events
     slots: list[PlainValue] = [
         [offer.address.system, offer.address.name, offer.job_hosts, [list(limit) for limit in offer.limits]]
         for offer in offers
@@ -225,6 +230,7 @@ def _read(value: Any) -> _Entry | None:
         for system, name, count, pairs in value.get("slots", ()):
             job_hosts[system, name] = max(0, int(count))
             limits[system, name] = tuple((str(action), max(0, int(limit))) for action, limit in pairs)
+        events = {(system, name): tuple(map(str, names)) for system, name, names in value.get("events", ())}
         retries = {(system, name): parse_policies(text) for system, name, text in value.get("retries", ())}
         offers = [
             ActorOffer(
@@ -237,6 +243,7 @@ def _read(value: Any) -> _Entry | None:
                 channels=tuple(Channel(topic, action) for topic, action in channels),
                 retries=retries.get((system, name), ()),
                 job_hosts=job_hosts.get((system, name)),
+                events=events.get((system, name), ()),
                 limits=limits.get((system, name), ()),
                 consumers=tuple(consumers.get((system, name), ())),
             )

@@ -203,6 +203,7 @@ class ActorDefinition:
         follows: the actors whose events it consumes, if it is a projection.
         handlers: details of the actions in `follows`.
         records_states: its events record the state after each turn, instead of the call.
+        events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         limits: (action, turns that one host runs concurrently), for jobs and TASK actors.
         retries: (action, its retry policy as a job, durable call or subscriber).
         was: the actor's earlier names; see `registry.renames`.
@@ -230,6 +231,7 @@ class ActorDefinition:
     handlers: tuple[Handler, ...] = ()
     records_states: bool = False
     limits: tuple[tuple[str, int], ...] = ()
+    events: tuple[str, ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
     was: tuple[str, ...] = ()
     actions_were: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -400,6 +402,7 @@ def _check_follows(definition: ActorDefinition) -> None:
         _check_stored_names(definition, [follow.source, *[name for route in follow.routes for name in route]])
     for handler in definition.handlers:
         _check_stored_names(definition, [*handler.events, *handler.was])
+    _check_stored_names(definition, list(definition.events))
 
 
 def _check_stored_names(definition: ActorDefinition, names: list[str]) -> None:

@@ -343,6 +343,7 @@ class ActorOffer:
         consumers: (action, host) for each host that shares the messages of an action; see `messaging.consumers`.
         job_hosts: how many of its hosts accept jobs; None if the node does not announce that.
         retries: the retry policies of its actions. Nodes that have no host for the actor need them to retry its tasks.
+        events: the present and earlier names of the event classes that it applies; empty if they are unknown.
         limits: (action, how many jobs one host runs at once), where that is not the default.
     """
 
@@ -356,6 +357,7 @@ class ActorOffer:
     consumers: tuple[tuple[str, int], ...] = ()
     job_hosts: int | None = None
     limits: tuple[tuple[str, int], ...] = ()
+    events: tuple[str, ...] = ()
     retries: tuple[tuple[str, RetryPolicy], ...] = ()
 
 

@@ -25,6 +25,9 @@ FOLLOWS_TAG: Final = "crdtmesh.follows"
 `true` includes the events that are already stored.
 """
 
+EVENTS_TAG: Final = "crdtmesh.events"
+"""The present and earlier names of the event classes that an actor applies, as JSON: `["ItemAdded", "ItemPut"]`."""
+
 HANDLERS_TAG: Final = "crdtmesh.handlers"
 """The event classes and the earlier names of the actions in FOLLOWS_TAG, as JSON: `[["sold", ["ItemPut"], ["count"]]]`.
 The node uses them to recognise an action that was renamed."""

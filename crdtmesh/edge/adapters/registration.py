@@ -22,6 +22,7 @@ from crdtmesh.version import __version__
 from crdtmesh.wire.gen.spawn.actors import actor_pb2, protocol_pb2
 from crdtmesh.wire.tags import (
     CRON_TAG,
+    EVENTS_TAG,
     FOLLOWS_TAG,
     HANDLERS_TAG,
     HISTORY_TAG,
@@ -137,6 +138,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         crons=_crons(name, tags.get(CRON_TAG, "[]"), actions),
         follows=_follows(name, tags.get(FOLLOWS_TAG, "[]"), actions),
         handlers=_handlers(name, tags.get(HANDLERS_TAG, "[]")),
+        events=_events(name, tags.get(EVENTS_TAG, "[]")),
         in_order=_in_order(name, tags.get(IN_ORDER_TAG, "[]"), actions),
         is_eager=_is_eager(actor),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
@@ -225,6 +227,17 @@ def _handlers(name: str, text: str) -> tuple[Handler, ...]:
     raise RegistrationRefused(
         f'actor {name!r:.64}: tag {HANDLERS_TAG} of [["sold", ["ItemPut"], []]] expected, got {text!r:.64}'
     )
+
+
+def _events(name: str, text: str) -> tuple[str, ...]:
+    """Parses `EVENTS_TAG`."""
+    try:
+        found = json.loads(text)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, list) or not all(isinstance(event, str) and event.isprintable() for event in found):
+        raise RegistrationRefused(f'actor {name!r:.64}: tag {EVENTS_TAG} of ["ItemPut"] expected, got {text!r:.64}')
+    return tuple(found)
 
 
 def _in_order(name: str, text: str, actions: Collection[str]) -> frozenset[str]:

@@ -174,6 +174,7 @@ class Hosts:
                 retries=definition.retries,
                 job_hosts=sum(not host.is_finishing for host in self.with_latest_definition(address)),
                 limits=definition.limits,
+                events=definition.events,
             )
             for address, definition in sorted(self._definitions.items(), key=lambda item: item[0])
             if address in self._hosts_of

@@ -141,6 +141,12 @@ class Instances:
         offer = None if self.hosts.has_host(address) else self.remote_offers.offer(address)
         return self.hosts.definition(address) if offer is None else offer
 
+    def event_names(self, address: ActorAddress) -> set[str] | None:
+        """Returns the event classes that any host of an actor knows. None if it has no host, or one does not say."""
+        lists = [definition.events for _, definition in self.hosts.declared(address)]
+        lists += [offer.events for offer in self.remote_offers.by_node(address).values()]
+        return {name for names in lists for name in names} if lists and all(lists) else None
+
     def kind(self, address: ActorAddress) -> Kind | None:
         """Returns the kind that a local host or another node declares for an actor; None if it is undeclared."""
         offer = self.described(self.aliases.actor(address))
