@@ -7,6 +7,7 @@ from simulations.messages.conditions import Conditions
 from simulations.messages.listeners import MessageWork
 from simulations.messages.outbox import OutboxWork
 from simulations.messages.schedules import ScheduleWork
+from simulations.messages.stock import StockWork
 from simulations.messages.subscriptions import SubscriptionWork
 from simulations.runs.plan import MessagePlan, RunPlan
 from simulations.world.workloads import Workload
@@ -16,5 +17,5 @@ def message_workloads(run: RunPlan, plan: MessagePlan, mesh: Nodes, **shared: An
     """Returns the workloads. `shared` has the run's scheduler, streams, trace and history."""
     conditions = Conditions(run, plan, mesh, **shared)
     found: list[Workload] = [MessageWork(plan, mesh, **shared)] if "listeners" in plan.parts else []
-    kinds = {"outbox": OutboxWork, "subscriptions": SubscriptionWork, "schedules": ScheduleWork}
+    kinds = {"outbox": OutboxWork, "subscriptions": SubscriptionWork, "schedules": ScheduleWork, "stock": StockWork}
     return found + [kind(conditions) for name, kind in kinds.items() if name in plan.parts]

@@ -26,6 +26,7 @@ from simulations.planted.patching import Patch
 from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
 from simulations.planted.replication import PLANTED, Focus, Planted
 from simulations.planted.state import PLANTED as PLANTED_STATE
+from simulations.planted.stock import PLANTED as PLANTED_STOCK
 from simulations.planted.stops import PLANTED as PLANTED_STOPS
 from simulations.planted.tasks import PLANTED as PLANTED_TASKS
 from simulations.runs.drawing import draw_plan
@@ -49,6 +50,7 @@ BUGS: Final = (
     *PLANTED_TASKS,
     *PLANTED_HISTORIES,
     *PLANTED_PROJECTIONS,
+    *PLANTED_STOCK,
     *PLANTED_FLOWS,
     *PLANTED_MESSAGES,
     *PLANTED_JOBS,

@@ -19,7 +19,7 @@ NODES: Final = 3
 FULL_EVERY: Final = 41
 """In a mixed range, the multiples of this number get a full plan. It is a prime, so reruns sample both sizes."""
 
-WORKLOADS: Final = ("crdts", "state", "blackbox", "flows", "messages", "jobs")
+WORKLOADS: Final = ("crdts", "state", "blackbox", "flows", "messages", "jobs", "stock")
 ACTOR_WORKLOADS: Final = ("actors", "tasks")
 
 # Long enough for a failover, and short enough that the node returns while faults are still happening.
@@ -63,6 +63,8 @@ def reduce_to(workload: str, plan: RunPlan, rng: random.Random) -> RunPlan:
             return replace(small, flows=replace(draw_flows(rng), think_ns_mean=THINK_NS))
         case "messages":
             return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS))
+        case "stock":
+            return replace(small, messages=replace(draw_messages(rng), think_ns_mean=THINK_NS, parts=("stock",)))
         case "jobs":
             jobs = draw_jobs(rng)
             job_ns_max = min(jobs.job_ns_max, JOB_NS_MAX)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
+from crdtmesh.crdts.errors import CodecError
 from crdtmesh.links.errors import CloseReason
 from crdtmesh.links.frames import Channel, FrameEncoder
 from crdtmesh.links.options import LinkIdentity, LinkOptions
@@ -14,11 +15,14 @@ from crdtmesh.links.session import LinkSession
 from crdtmesh.links.states import HelloReceived
 from crdtmesh.node.mesh_tag import MeshTag
 from crdtmesh.node.mesh_tag import decode as decode_tag
+from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import CallFailure, ReplyColumns
+from crdtmesh.runtime.messaging.rights_exchange import RightsRequest, parse_request
 from crdtmesh.runtime.routing.peer_codec import Malformed, encode_calls, encode_replies
 from crdtmesh.runtime.routing.peer_codec import decode as decode_peer
+from crdtmesh.runtime.state.counter_shares import Demand
 from gossip.codec import encode
 from gossip.config import LAN
 from gossip.identity import Endpoint, NodeName, address_of
@@ -145,6 +149,15 @@ def _peer_calls(data: bytes) -> None:
         decode_peer(data)
 
 
+def _rights_request(data: bytes) -> None:
+    with suppress(CodecError):
+        assert 0 <= parse_request(data).demand.granted(10, is_pinned=False) <= 10
+
+
+def _rights_request_seeds() -> list[bytes]:
+    return [RightsRequest(EntryKey("shop", "tea", "BoundedCounter"), bytes(16), Demand(1, 50, 4)).encode()]
+
+
 def _peer_call_seeds() -> list[bytes]:
     columns = ReplyColumns()
     columns.ids, columns.type_urls, columns.payloads = [1], ["t"], [b"p"]
@@ -157,6 +170,12 @@ TARGETS: Final = (
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
     Target("link_session", ("crdtmesh.links.",), _sessions, _session),
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
+    Target(
+        "rights_request",
+        ("crdtmesh.runtime.messaging.rights_exchange", "crdtmesh.crdts.core.scalars"),
+        _rights_request_seeds,
+        _rights_request,
+    ),
     Target("peer_calls", ("crdtmesh.runtime.routing.peer_codec",), _peer_call_seeds, _peer_calls),
     Target(
         "mesh_tag",

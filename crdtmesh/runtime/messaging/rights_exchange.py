@@ -57,7 +57,7 @@ def parse_request(payload: bytes) -> RightsRequest:
         CodecError: it is malformed.
     """
     match unpack_scalars(payload):
-        case [str(system), str(key), bytes(receiver), int(needed), int(wanted), int(share)]:
+        case [str(system), str(key), bytes(receiver), int(needed), int(wanted), int(share)] if share >= 0:
             return RightsRequest(EntryKey(system, key, COUNTER_TYPE), receiver, Demand(needed, wanted, share))
     raise CodecError("expected a counter, a replica id and three amounts")
 

@@ -1,0 +1,62 @@
+"""Planted bugs in how nodes fetch and share the rights of bounded counters."""
+
+from collections.abc import Sequence
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.runtime.messaging.rights_exchange import RightsExchange, RightsRequest
+from crdtmesh.runtime.messaging.rights_fetcher import RightsFetcher
+from crdtmesh.runtime.registry.records import Turn
+from crdtmesh.runtime.turns import rights_waits
+from crdtmesh.runtime.turns.rights_waits import RightsWaits
+from simulations.planted.patching import Patch
+from simulations.planted.replication import Planted
+from simulations.runs.plan import FaultPlan, MessagePlan, RunPlan, WorkloadPlan
+from simulations.world.scheduler import MILLISECOND_NS
+
+
+def refuse_sales_without_fetching(patch: Patch) -> None:
+    """Violates: a decrement that lacks rights waits while its node fetches them."""
+
+    def waits(self: RightsWaits, turn: Turn, key: EntryKey, operations: Sequence[Operation]) -> bool:
+        del self, turn, key, operations
+        return False
+
+    patch.setattr(RightsWaits, "_waits", waits)
+
+
+def fetch_rights_only_for_sales(patch: Patch) -> None:
+    """Violates: each node that uses a counter keeps a share of it."""
+    patch.setattr(RightsFetcher, "_check_share", lambda _self, _counter: True)
+
+
+def hide_transfers_from_running_turns(patch: Patch) -> None:
+    """Violates: a turn cannot spend the rights that its node gave away while it ran."""
+    grant = RightsExchange._grant
+
+    def grant_unseen(self: RightsExchange, request: RightsRequest) -> None:
+        activation = self._activations.get(request.counter)
+        view = None if activation is None else activation.view
+        before = None if view is None else view.copied().store
+        grant(self, request)
+        if view is not None:
+            view.own_store = before
+
+    patch.setattr(RightsExchange, "_grant", grant_unseen)
+    patch.setattr(rights_waits, "refresh_view", lambda _activation: None)
+
+
+def busy_tills(plan: RunPlan) -> RunPlan:
+    """Biases a run to tills that compete for stock, without faults."""
+    stock = MessagePlan(think_ns_mean=300 * MILLISECOND_NS, stickiness=0.0, parts=("stock",))
+    workload = WorkloadPlan(clients=0)
+    return RunPlan(
+        seed=plan.seed, nodes=3, faulty_ns=plan.faulty_ns, faults=FaultPlan(), workload=workload, messages=stock
+    )
+
+
+PLANTED: Sequence[Planted] = (
+    Planted(refuse_sales_without_fetching, busy_tills, first=2),
+    Planted(fetch_rights_only_for_sales, busy_tills, first=3),
+    Planted(hide_transfers_from_running_turns, busy_tills),
+)
