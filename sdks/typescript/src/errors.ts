@@ -85,10 +85,25 @@ export class Refused extends MeshError {
   }
 }
 
+/** A `BoundedCounter` refused a decrement or a transfer. */
+export class InsufficientRights extends Refused {}
+
+/** The whole count of a `BoundedCounter` is too low, as far as the node knows. */
+export class SoldOut extends InsufficientRights {}
+
+/** The count of a `BoundedCounter` is high enough, but the rest is at a node that cannot be reached. */
+export class RightsUnreachable extends InsufficientRights {}
+
+function refusalClass(reason: string, { cause }: Record<string, unknown>): typeof Refused {
+  if (reason !== 'insufficient_rights') return Refused
+  if (cause === 'sold_out') return SoldOut
+  return cause === 'unreachable' ? RightsUnreachable : InsufficientRights
+}
+
 function errorOf(code: string, outcome: Outcome, message: string, refusal: string, token = ''): MeshError {
   if (!refusal) return new MeshError(code, outcome, message, token)
   const { reason, values } = JSON.parse(refusal) as { reason: string; values: Record<string, unknown> }
-  return new Refused(reason, message, values, { code, outcome })
+  return new (refusalClass(reason, values))(reason, message, values, { code, outcome })
 }
 
 /** Whether the call that threw this error may have taken effect. */

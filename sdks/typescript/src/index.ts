@@ -1,6 +1,15 @@
 export { type ActorOptions, actor, type Hosted, Stateless } from './actors.js'
 export { LWWMap, ORSet } from './collections.js'
-export { MeshError, mayHaveHappened, type Outcome, Refused, UnknownJob } from './errors.js'
+export {
+  InsufficientRights,
+  MeshError,
+  mayHaveHappened,
+  type Outcome,
+  Refused,
+  RightsUnreachable,
+  SoldOut,
+  UnknownJob,
+} from './errors.js'
 export type { HistoryEvent, HistoryOptions } from './history.js'
 export type { Host, LeaveOptions } from './host.js'
 export type { SendTerms } from './invocations.js'
