@@ -26,6 +26,7 @@ type ActorType[S State] struct {
 	timers     []*wire.FixedTimerAction
 	crons      [][3]string // action, times, zone
 	channels   []*wire.Channel
+	prefetch   int
 	inOrder    []string
 	retries    map[string]Retry
 	limits     map[string]int
@@ -119,6 +120,16 @@ func (a *ActorType[S]) Listen(topic, action string) *ActorType[S] {
 func (a *ActorType[S]) ListenInOrder(topic, action string) *ActorType[S] {
 	a.inOrder = append(a.inOrder, action)
 	return a.Listen(topic, action)
+}
+
+// Prefetch limits how many durable messages this host holds for the actor, including the running one. The default and
+// maximum is 64.
+func (a *ActorType[S]) Prefetch(messages int) *ActorType[S] {
+	if messages < 1 {
+		a.refuse("actor %s: expected a prefetch of 1 or more, got %d", a.name, messages)
+	}
+	a.prefetch = messages
+	return a
 }
 
 // Limit sets how many jobs of an action this host runs at once; 16 by default. Further jobs wait, or go to other hosts.
@@ -240,6 +251,9 @@ func (a *ActorType[S]) declareCalls(declared *wire.Actor) error {
 	declared.TimerActions = a.timers
 	// The node activates an actor with metadata at registration, so that its timers run.
 	declared.Metadata = &wire.Metadata{Tags: map[string]string{}}
+	if a.prefetch > 0 {
+		declared.Metadata.Tags["crdtmesh.prefetch"] = fmt.Sprint(a.prefetch)
+	}
 	if len(a.inOrder) > 0 {
 		names, err := json.Marshal(a.inOrder)
 		if err != nil {

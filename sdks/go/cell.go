@@ -74,7 +74,7 @@ func (c *cell) work() {
 			c.next++
 			if next.update != nil {
 				c.broken = c.load(next.update)
-			} else {
+			} else if next.context.isClaimed.CompareAndSwap(false, true) {
 				c.run(next)
 			}
 		}

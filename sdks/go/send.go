@@ -38,6 +38,15 @@ func WithCallID(id string) CallOption {
 	}
 }
 
+// StoredAt makes a call durable, and makes [Send] or [Submit] wait until it is stored at a consistency level. With
+// "majority", the work survives the loss of the accepting node's disk. It has no effect on the calls of a [Turn].
+func StoredAt(level string) CallOption {
+	return func(t *terms) {
+		WithMetadata("crdtmesh.store", level)(t)
+		t.scheduled = max(1, t.scheduled)
+	}
+}
+
 // Send makes a one-way call, and returns when the call is in the actor's mailbox. With [After] or [AtTime], the call is
 // durable, and Send returns when it is on disk. The node that has the actor at the due time makes the call, and it is
 // retried if that node fails.

@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"iter"
 	"strings"
-	"sync"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -49,11 +46,18 @@ func Subscribe[T any](ctx context.Context, mesh *Mesh, system, topic string) ite
 // Publish sends a message to all subscribers of a topic. With keep, the message is durable: it is on disk when Publish
 // returns, and waits for actors and named subscriptions that are offline.
 func (m *Mesh) Publish(ctx context.Context, system, topic string, message any, keep bool) error {
-	value, err := anyOf(message)
-	if err != nil {
-		return notApplied("invalid_request", "the message for %s: %v", topic, err)
+	return m.publish(ctx, &wire.PublishRequest{System: system, Topic: topic, Keep: keep}, message)
+}
+
+// PublishStoredAt publishes a durable message, and returns when it is stored at a consistency level; see [StoredAt].
+func (m *Mesh) PublishStoredAt(ctx context.Context, system, topic string, message any, level string) error {
+	return m.publish(ctx, &wire.PublishRequest{System: system, Topic: topic, Keep: true, Write: level}, message)
+}
+
+func (m *Mesh) publish(ctx context.Context, request *wire.PublishRequest, message any) (err error) {
+	if request.Value, err = anyOf(message); err != nil {
+		return notApplied("invalid_request", "the message for %s: %v", request.GetTopic(), err)
 	}
-	request := &wire.PublishRequest{System: system, Topic: topic, Value: value, Keep: keep}
 	_, err = ask[wire.PublishRequest, wire.PublishResponse](ctx, m, "crdtmesh.v1.Actors/Publish", request)
 	return err
 }
@@ -110,60 +114,41 @@ func Consume[T any](ctx context.Context, mesh *Mesh, system, topic, name string)
 	return consume[T](ctx, mesh, &wire.ConsumeBatch{System: system, Topic: topic, Name: name, TakesBatches: true})
 }
 
+// ConsumeWithPrefetch is like [Consume], but holds at most this many unacknowledged messages. The default and maximum is 64.
+func ConsumeWithPrefetch[T any](ctx context.Context, mesh *Mesh, system, topic, name string, prefetch uint32) iter.Seq2[KeptMessage[T], error] {
+	return consume[T](ctx, mesh, &wire.ConsumeBatch{System: system, Topic: topic, Name: name, TakesBatches: true, Prefetch: prefetch})
+}
+
 // ConsumeInOrder is like [Consume], but one program gets one message at a time, in the order of publishing, and the others stand by.
 func ConsumeInOrder[T any](ctx context.Context, mesh *Mesh, system, topic, name string) iter.Seq2[KeptMessage[T], error] {
 	return consume[T](ctx, mesh, &wire.ConsumeBatch{System: system, Topic: topic, Name: name, InOrder: true})
 }
 
 func consume[T any](ctx context.Context, mesh *Mesh, first *wire.ConsumeBatch) iter.Seq2[KeptMessage[T], error] {
+	first.ReturnsMessages = true
 	return func(yield func(KeptMessage[T], error) bool) {
 		err := again(ctx, mesh, func(ctx context.Context, node *connection, reached func()) error {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			stream := bidiStream[wire.ConsumeBatch, wire.KeptMessage](ctx, node, "crdtmesh.v1.Actors/Consume")
-			if err := stream.Send(first); err != nil && !errors.Is(err, io.EOF) {
-				return cmp.Or(checkEncodable(first), statusError(ctx, err))
+			reader, err := openReader(ctx, mesh, node, first)
+			if err != nil {
+				return err
 			}
-			var mutex sync.Mutex
-			unanswered := map[uint64]bool{}
-			defer func() { // the last acknowledgement may still be in flight
-				mutex.Lock()
-				_ = stream.Send(&wire.ConsumeBatch{HasAnsweredAll: len(unanswered) == 0})
-				err := stream.CloseRequest()
-				mutex.Unlock()
-				if err == nil {
-					defer time.AfterFunc(time.Second, cancel).Stop()
-					for _, err := stream.Receive(); err == nil; _, err = stream.Receive() {
-					}
-				}
-			}()
-			take := func(taken *wire.Taken) { // if the stream has ended, the message is redelivered
-				mutex.Lock()
-				defer mutex.Unlock()
-				delete(unanswered, taken.GetId())
-				_ = stream.Send(&wire.ConsumeBatch{Taken: []*wire.Taken{taken}})
-			}
+			defer reader.close()
 			for {
-				batch, err := stream.Receive()
+				came, err := reader.next(ctx)
 				if err != nil {
 					return statusError(ctx, err)
 				}
 				reached()
-				for _, came := range append([]*wire.KeptMessage{batch}, batch.GetMore()...) {
-					message := KeptMessage[T]{OperationID: came.GetOperationId(), take: take, id: came.GetId()}
-					if publisher := came.GetPublisher(); publisher != nil {
-						message.Publisher = mesh.named(publisher)
-					}
-					err := decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value)
-					if err != nil {
-						err = maybeApplied("unreadable_answer", "a message of %s can't be read: %v", first.GetTopic(), err)
-					}
-					mutex.Lock()
-					unanswered[came.GetId()] = true
-					mutex.Unlock()
-					if !yield(message, err) {
-						return nil
-					}
+				message := KeptMessage[T]{OperationID: came.GetOperationId(), take: reader.answer, id: came.GetId()}
+				if publisher := came.GetPublisher(); publisher != nil {
+					message.Publisher = mesh.named(publisher)
+				}
+				err = decodePayload(came.GetValue().GetTypeUrl(), came.GetValue().GetValue(), &message.Value)
+				if err != nil {
+					err = maybeApplied("unreadable_answer", "a message of %s can't be read: %v", first.GetTopic(), err)
+				}
+				if !yield(message, err) {
+					return nil
 				}
 			}
 		})

@@ -3,6 +3,7 @@ package crdtmesh
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,6 +13,9 @@ type turnContext struct {
 	Turn
 	life     context.Context // the stream's context
 	deadline time.Time       // zero for none
+
+	// isClaimed is set by whichever comes first: the start of the turn, or its return to the node.
+	isClaimed atomic.Bool
 
 	mutex   sync.Mutex
 	context context.Context

@@ -216,6 +216,13 @@ func (t *turns) take(batch *wire.TurnBatch) error {
 	}
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
+	for _, turn := range batch.GetRecalled() {
+		if context := t.taken[turn]; context != nil && context.isClaimed.CompareAndSwap(false, true) {
+			delete(t.taken, turn)
+			t.answers.fail(&wire.TurnFailure{Turn: turn, IsReturned: true})
+			t.answers.wake()
+		}
+	}
 	for _, turn := range batch.GetCancelled() {
 		if context := t.taken[turn]; context != nil {
 			context.end()

@@ -44,6 +44,8 @@ export interface ActorOptions {
   listens?: Record<string, string>
   /** Actions that get durable messages one at a time, in the order in which each node published them. */
   inOrder?: string[]
+  /** The most durable messages that this host holds for the actor, including the running one; by default and at most 64. */
+  prefetch?: number
   /** How many jobs of an action this host runs at once, 16 by default: `{ encode: 2 }`. */
   limits?: Record<string, number>
   /** Retry policies, by action: `{ charge: { attempts: 5, backoff: 1, maxBackoff: 300 } }`. */

@@ -66,6 +66,11 @@ export class Answers {
     )
   }
 
+  /** Reports that a recalled turn has not started, and never will. */
+  giveBack(turn: bigint): void {
+    this.#last(0).failures.push(create(TurnFailureSchema, { turn, isReturned: true }))
+  }
+
   /** Queues a job's progress report. */
   step(turn: bigint, fraction: number, text: string): void {
     this.#last(text.length).steps.push(create(JobStepSchema, { turn, fraction, text }))

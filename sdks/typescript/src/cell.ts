@@ -1,6 +1,8 @@
 /** One actor on a host's stream: the copy of its state, and its queue of turns and state updates. */
+
 import type { AnyState, Hosted } from './actors.js'
 import type { Answers } from './answers.js'
+import { BLOCKED_MS, catchUp } from './blocked.js'
 import { Refused } from './errors.js'
 import type { ActorName } from './handles.js'
 import { Opaque } from './opaque.js'
@@ -27,6 +29,8 @@ export interface Task {
   /** Whether the turn can wait for another release: a durable call, a durable message or a job. */
   isQueued?: boolean
   isCancelled?: boolean
+  /** Set when the turn starts, or is given back to the node. */
+  isClaimed?: boolean
   onEnd(): void
 }
 
@@ -59,13 +63,22 @@ export class Cell {
         this.#load(next)
         continue
       }
-      const waiting = this.#run(next)
+      if (next.isClaimed) continue
+      next.isClaimed = true
+      const waiting = next.context.operationId ? this.#runPaced(next) : this.#run(next)
       if (waiting) {
         void waiting.then(() => this.#work())
         return
       }
     }
     this.#isBusy = false
+  }
+
+  /** Runs a turn that may be durable, and pauses if it was slow, so that the node can recall the turns after it. */
+  #runPaced(task: Task): Promise<void> | undefined {
+    const began = performance.now()
+    const pause = () => (performance.now() > began + BLOCKED_MS ? catchUp() : undefined)
+    return this.#run(task)?.then(pause) ?? pause()
   }
 
   #load({ update }: StateUpdate): void {

@@ -13,7 +13,9 @@ import {
 import type { Transport } from '@connectrpc/connect'
 import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node'
 import { Batching } from './batching.js'
+import { afterStall } from './blocked.js'
 import { MeshError, markUntrusted, notApplied, statusError, trailerError } from './errors.js'
+import { Slots } from './slots.js'
 import { isOlder, VERSION } from './version.js'
 import { Cluster } from './wire/crdtmesh/v1/cluster_pb.js'
 
@@ -23,6 +25,9 @@ const TIMEOUT_MS_MAX = 99_999_999 // a gRPC deadline has eight digits: 27 hours
 
 /** The largest message that a node accepts. */
 export const SENT_BYTES_MAX = 16 * 1024 * 1024
+
+/** The most unary calls in flight. Each is an HTTP/2 stream, and many thousands of those break the connection. */
+const IN_FLIGHT_MAX = 256
 
 export interface Credentials {
   /** As `crdtmesh tokens issue` prints it. */
@@ -36,7 +41,10 @@ export class Connection {
   readonly headers: Record<string, string>
   /** Whether the host is a name, which may resolve to several nodes, as a Kubernetes Service does. */
   readonly isName: boolean
+  /** Called by `close`, to end the calls that a worker thread makes to this address. */
+  readonly onClose = new Set<() => void>()
   readonly #batching = new Batching(this)
+  readonly #slots = new Slots(IN_FLIGHT_MAX)
   readonly #open: () => Http2SessionManager
   /** The current session and the previous one, which its node is about to close. */
   #sessions: Http2SessionManager[] = []
@@ -44,7 +52,7 @@ export class Connection {
   /** Throws if the address is not `HOST:PORT`, `tls:HOST:PORT`, `unix:PATH` or an absolute path. */
   constructor(
     readonly address: string,
-    credentials: Credentials,
+    readonly credentials: Credentials,
   ) {
     const isSecure = address.startsWith('tls:')
     const target = targetOf(address)
@@ -74,6 +82,7 @@ export class Connection {
 
   close(): void {
     this.#batching.close()
+    for (const close of this.onClose) close()
     for (const session of this.#sessions) session.abort()
   }
 
@@ -92,9 +101,16 @@ export class Connection {
     }
     if (signal?.aborted) throw notApplied('cancelled', 'the caller stopped waiting before the call')
     const until = performance.now() + timeoutMs
+    const stall = afterStall()
+    if (stall) await stall
     const batched = this.#batching.call(method, message, data, wholeMs(timeoutMs), signal)
     const response = batched && (await batched)
     if (response) return parsed(method.output, response)
+    // A long poll would hold its slot for many seconds, and the calls that set up a stream must not wait for a burst.
+    const isLimited =
+      !(message as { waitMs?: number }).waitMs && method.parent.name !== 'Shortcuts' && method.name !== 'Status'
+    // A tenth of the time is left for the call itself, whose timeout would have an unknown outcome.
+    if (isLimited) await this.#slots.take(0.9 * (until - performance.now()), signal)
     try {
       const leftMs = wholeMs(until - performance.now())
       const answer = await this.transport.unary(method, signal, leftMs, this.headers, message as never)
@@ -107,6 +123,8 @@ export class Connection {
       if (signal?.aborted)
         throw new MeshError('cancelled', 'unknown', 'the caller stopped waiting with the call in flight')
       throw statusError(reason)
+    } finally {
+      if (isLimited) this.#slots.release()
     }
   }
 

@@ -1,22 +1,35 @@
 /** Streaming calls that are reopened when their connection breaks. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { DescMessage, DescMethodBiDiStreaming, DescMethodServerStreaming, MessageShape } from '@bufbuild/protobuf'
+import type { DescMessage, DescMethodServerStreaming, MessageShape } from '@bufbuild/protobuf'
 import { Backoff } from './backoff.js'
+import type { Connection } from './connection.js'
 import { notApplied, statusError } from './errors.js'
 import type { Transport } from './transport.js'
 
 /**
  * Yields the messages of a streaming call, and reopens the call after transient errors. To resume at another position,
- * modify `request`. If `request` is a function, it produces the requests of each call. No further call is made once
- * `isOver` returns true.
+ * modify `request`.
  */
-export async function* follow<I extends DescMessage, O extends DescMessage>(
+export function follow<I extends DescMessage, O extends DescMessage>(
   mesh: Transport,
-  method: DescMethodServerStreaming<I, O> | DescMethodBiDiStreaming<I, O>,
-  request: MessageShape<I> | (() => AsyncIterable<MessageShape<I>>),
+  method: DescMethodServerStreaming<I, O>,
+  request: MessageShape<I>,
   signal: AbortSignal | undefined,
-  isOver = () => false,
 ): AsyncGenerator<MessageShape<O>, void> {
+  async function* one() {
+    yield request
+  }
+  return reopened(mesh, signal, async (node, ended) => {
+    return (await node.transport.stream(method, ended, undefined, node.headers, one() as never)).message
+  })
+}
+
+/** Yields the items of the call that `open` makes at the connected node, and calls it again after transient errors. */
+export async function* reopened<T>(
+  mesh: Transport,
+  signal: AbortSignal | undefined,
+  open: (node: Connection, ended: AbortSignal) => AsyncIterable<T> | Promise<AsyncIterable<T>>,
+): AsyncGenerator<T, void> {
   const backoff = new Backoff()
   while (true) {
     const aborter = new AbortController()
@@ -25,14 +38,7 @@ export async function* follow<I extends DescMessage, O extends DescMessage>(
     try {
       const node = await mesh.node(undefined, signal)
       signal?.throwIfAborted() // the listener misses an earlier abort
-      const one =
-        typeof request === 'function'
-          ? request()
-          : (async function* () {
-              yield request
-            })()
-      const call = await node.transport.stream(method, aborter.signal, undefined, node.headers, one as never)
-      for await (const message of call.message) {
+      for await (const message of await open(node, aborter.signal)) {
         backoff.reset()
         yield message
       }
@@ -45,7 +51,6 @@ export async function* follow<I extends DescMessage, O extends DescMessage>(
       signal?.removeEventListener('abort', abort)
       aborter.abort()
     }
-    if (isOver()) return
     await sleep(backoff.next())
   }
 }

@@ -121,31 +121,36 @@ export class Host {
     let refusal: MeshError | undefined
     let isTaken = false
     await node.checkVersion(this.mesh.timeoutMs)
-    const stream = await openStream(node, ActorHost.method.connect, (batch) => {
-      const { registered } = batch
-      if (registered && registered.status?.status !== Status.OK) {
-        const code = batch.isConflict ? 'conflict' : 'refused' // a conflicting host may leave
-        refusal = notApplied(code, `the node refused the actors of ${this.system}: ${registered.status?.message}`)
-        stream.cancel()
-        return
-      }
-      if (registered && !batch.knowsRenames && this.actors.some(({ options }) => wasTag(options))) {
-        // An older node would run the actor with an empty state.
-        refusal = notApplied('refused', `the actors of ${this.system}: renaming needs version 0.3.0 on all nodes`)
-        stream.cancel()
-        return
-      }
-      if (registered) {
-        isTaken = this.#wasAccepted = true
-        this.#accept()
-      }
-      turns.take(batch)
-    })
+    const stream = await openStream(
+      node,
+      ActorHost.method.connect,
+      (batch) => {
+        const { registered } = batch
+        if (registered && registered.status?.status !== Status.OK) {
+          const code = batch.isConflict ? 'conflict' : 'refused' // a conflicting host may leave
+          refusal = notApplied(code, `the node refused the actors of ${this.system}: ${registered.status?.message}`)
+          stream.cancel()
+          return
+        }
+        if (registered && !batch.knowsRenames && this.actors.some(({ options }) => wasTag(options))) {
+          // An older node would run the actor with an empty state.
+          refusal = notApplied('refused', `the actors of ${this.system}: renaming needs version 0.3.0 on all nodes`)
+          stream.cancel()
+          return
+        }
+        if (registered) {
+          isTaken = this.#wasAccepted = true
+          this.#accept()
+        }
+        turns.take(batch)
+      },
+      { isThreaded: true },
+    )
     const turns = new Turns(this.actors, stream)
     this.#turns = turns
     const closing = setInterval(() => this.mesh.refusal && stream.cancel(), 1_000)
     const schemas = schemasOf(this.actors)
-    await stream.send(create(HostBatchSchema, { register: this.#registration() as never, schemas }))
+    await stream.send(create(HostBatchSchema, { register: this.#registration() as never, schemas, returnsTurns: true }))
     if (this.#isLeaving) turns.leave(0)
     const end = await stream.ended
     clearInterval(closing)
@@ -172,6 +177,7 @@ export class Host {
           metadata: {
             channelGroup: Object.entries(listens).map(channel),
             tags: {
+              ...(options.prefetch && { 'crdtmesh.prefetch': String(options.prefetch) }),
               ...(options.inOrder && { 'crdtmesh.in-order': JSON.stringify(options.inOrder) }),
               ...(options.retries && { 'crdtmesh.retry': retryTag(options.retries) }),
               ...(options.limits && { 'crdtmesh.limits': JSON.stringify(Object.entries(options.limits)) }),

@@ -10,6 +10,7 @@ import {
 } from '@bufbuild/protobuf'
 import type { Hosted } from './actors.js'
 import { Backoff } from './backoff.js'
+import { afterStall } from './blocked.js'
 import { Calls } from './calls.js'
 import { Connection, type Credentials } from './connection.js'
 import { milliseconds, TIMER_MS_MAX } from './durations.js'
@@ -24,7 +25,7 @@ import { type Lock, type LockOptions, withLock } from './locks.js'
 import { decodePayload, encodePayload } from './payloads.js'
 import { StateEntry } from './state.js'
 import { openStream, type Stream } from './stream.js'
-import { consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
+import { type ConsumeOptions, consume, type KeptMessage, type Message, subscribe } from './subscribe.js'
 import type { Transport } from './transport.js'
 import { Actors, type CallBatchSchema, PublishRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 import { Tickets } from './wire/crdtmesh/v1/tickets_pb.js'
@@ -32,6 +33,8 @@ import type { InvocationRequest } from './wire/spawn/actors/protocol_pb.js'
 
 /** The time that the client gets to fail over from a draining node before a unary call is retried. */
 const LEAVING_MS = 20
+
+const STORE_METADATA = 'crdtmesh.store'
 
 export interface ConnectOptions extends Credentials {
   /**
@@ -60,7 +63,15 @@ export interface CallOptions {
   metadata?: Record<string, string>
 }
 
-export interface SendOptions extends SendTerms {
+export interface StoreOptions {
+  /**
+   * Makes the work durable, and waits until it is stored at this consistency level. With `'majority'`, it survives the
+   * loss of the accepting node's disk.
+   */
+  write?: string
+}
+
+export interface SendOptions extends SendTerms, StoreOptions {
   /** How long to wait until the call is in the mailbox or on disk, in seconds. */
   timeout?: number
   signal?: AbortSignal
@@ -152,7 +163,12 @@ export class Mesh implements Transport {
    * is retried if that node fails.
    */
   async send(path: string, action: string, argument?: unknown, options: SendOptions = {}): Promise<void> {
-    await this.ask(Actors.method.invoke, requestOf(path, action, argument, options), options)
+    const request = requestOf(path, action, argument, options)
+    if (options.write) {
+      request.metadata[STORE_METADATA] = options.write
+      request.scheduledTo ||= 1n
+    }
+    await this.ask(Actors.method.invoke, request, options)
   }
 
   /**
@@ -166,9 +182,10 @@ export class Mesh implements Transport {
     path: string,
     action: string,
     argument?: unknown,
-    options: JobOptions = {},
+    options: JobOptions & StoreOptions = {},
   ): Promise<Job<T>> {
     const metadata = jobMetadata(options)
+    if (options.write) metadata[STORE_METADATA] = options.write
     const { template, at, delay = at ? undefined : 0 } = options
     const request = requestOf(path, action, argument, {
       metadata,
@@ -208,12 +225,9 @@ export class Mesh implements Transport {
    * Such a subscription outlives the program, until `unsubscribe`. All programs that read the same name share its
    * messages. With `inOrder`, one of them gets one message at a time, in the order of publishing.
    */
-  subscribe<T = unknown>(
-    path: string,
-    options: { name: string; inOrder?: boolean; signal?: AbortSignal },
-  ): AsyncGenerator<KeptMessage<T>, void>
+  subscribe<T = unknown>(path: string, options: { name: string } & ConsumeOptions): AsyncGenerator<KeptMessage<T>, void>
   subscribe<T = unknown>(path: string, options?: { signal?: AbortSignal }): AsyncGenerator<Message<T>, void>
-  subscribe<T>(path: string, { name, ...options }: { name?: string; inOrder?: boolean; signal?: AbortSignal } = {}) {
+  subscribe<T>(path: string, { name, ...options }: { name?: string } & ConsumeOptions = {}) {
     return name ? consume<T>(this, ...split(path), name, options) : subscribe<T>(this, ...split(path), options.signal)
   }
 
@@ -235,12 +249,16 @@ export class Mesh implements Transport {
    * @param options With `keep`, the message is durable: it is on disk when this resolves, and waits for actors and
    *   named subscriptions that are offline.
    */
-  async publish(path: string, message?: unknown, { keep = false }: { keep?: boolean } = {}): Promise<void> {
+  async publish(
+    path: string,
+    message?: unknown,
+    { keep = false, write = '' }: { keep?: boolean } & StoreOptions = {},
+  ): Promise<void> {
     const [system, topic] = split(path)
     const { value } = anyOf(message)
     await this.ask(
       Actors.method.publish,
-      create(PublishRequestSchema, { system, topic, keep, ...(value && { value }) }),
+      create(PublishRequestSchema, { system, topic, keep: keep || write !== '', write, ...(value && { value }) }),
     )
   }
 
@@ -389,6 +407,8 @@ export class Mesh implements Transport {
     } catch (reason) {
       throw notApplied('invalid_request', `the argument of ${action}: ${(reason as Error).message}`)
     }
+    const stall = afterStall()
+    if (stall) await stall
     const { operationId, node, signal } = options
     const metadata = { ...options.metadata, ...(node && { 'crdtmesh.node': node }) }
     const [typeUrl, payload] = await this.#calls.do({

@@ -10,6 +10,7 @@ import {
 import type { Connection } from './connection.js'
 import { MeshError, statusError } from './errors.js'
 import { Frames, frame } from './frames.js'
+import { threadedCall } from './threaded.js'
 import { Shortcuts } from './wire/crdtmesh/v1/shortcuts_pb.js'
 
 const CONNECT_TIMEOUT_MS = 2_000
@@ -26,11 +27,12 @@ export interface Stream<I extends DescMessage> {
   readonly ended: Promise<MeshError>
 }
 
-/** Opens a bidirectional stream. Throws a MeshError if the node is unreachable. */
+/** Opens a bidirectional stream. Throws a MeshError if the node is unreachable. For `isThreaded`, see `threaded.ts`. */
 export async function openStream<I extends DescMessage, O extends DescMessage>(
   connection: Connection,
   method: DescMethodBiDiStreaming<I, O>,
   onMessage: (message: MessageShape<O>) => void,
+  { isThreaded = false } = {},
 ): Promise<Stream<I>> {
   const shortcut = await openShortcut(connection)
   const aborter = new AbortController()
@@ -38,8 +40,10 @@ export async function openStream<I extends DescMessage, O extends DescMessage>(
   const headers = { ...connection.headers, ...(shortcut && { 'crdtmesh-shortcut': shortcut.key }) }
   const read = async (): Promise<MeshError> => {
     try {
-      const call = connection.transport.stream(method, aborter.signal, undefined, headers, outgoing as never)
-      for await (const message of (await call).message) onMessage(message)
+      const messages = isThreaded
+        ? threadedCall(connection, method, aborter.signal, headers, outgoing)
+        : (await connection.transport.stream(method, aborter.signal, undefined, headers, outgoing as never)).message
+      for await (const message of messages) onMessage(message)
       return new MeshError('connection_lost', 'unknown', 'the node ended the stream')
     } catch (reason) {
       return statusError(reason)

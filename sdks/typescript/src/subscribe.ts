@@ -1,14 +1,13 @@
 /** Subscriptions to topics. */
-import { create, type MessageShape } from '@bufbuild/protobuf'
-import type { Any } from '@bufbuild/protobuf/wkt'
+import { create } from '@bufbuild/protobuf'
 import { MeshError } from './errors.js'
-import { follow } from './follow.js'
+import { follow, reopened } from './follow.js'
 import { fullName } from './handles.js'
 import { anyOf } from './invocations.js'
 import { decodePayload } from './payloads.js'
-import { Outgoing } from './stream.js'
+import { Reader } from './reader.js'
 import type { Transport } from './transport.js'
-import { Actors, ConsumeBatchSchema, SubscribeRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
+import { Actors, SubscribeRequestSchema } from './wire/crdtmesh/v1/actors_pb.js'
 
 /** A message on a topic. */
 export interface Message<T> {
@@ -29,57 +28,35 @@ export interface KeptMessage<T> extends Message<T> {
   reject(reason?: string): void
 }
 
-/** How long a reader that leaves waits for the node to take its last acknowledgements. */
-const CLOSE_MS = 1000
+export interface ConsumeOptions {
+  /** Ends the iteration after the current message. */
+  signal?: AbortSignal
+  inOrder?: boolean
+  /** The most unacknowledged messages that this reader holds; by default and at most 64. */
+  prefetch?: number
+}
 
 export async function* consume<T>(
   mesh: Transport,
   system: string,
   topic: string,
   name: string,
-  { signal, inOrder = false }: { signal?: AbortSignal; inOrder?: boolean },
+  { signal, inOrder = false, prefetch = 0 }: ConsumeOptions,
 ): AsyncGenerator<KeptMessage<T>, void> {
-  const open = () => ({ sent: new Outgoing<MessageShape<typeof ConsumeBatchSchema>>(), unanswered: new Set<bigint>() })
-  let current = open()
-  let isClosing = false
-  const requests = () => {
-    current = open() // the node redelivers the unanswered messages of an earlier stream
-    current.sent.push(create(ConsumeBatchSchema, { system, topic, name, inOrder, takesBatches: true }))
-    return current.sent
+  if (!(Number.isInteger(prefetch) && prefetch >= 0 && prefetch < 2 ** 32)) {
+    throw new RangeError(`prefetch: expected a number of messages, got ${prefetch}`)
   }
-  const closed = new AbortController()
-  const stopped = signal ? AbortSignal.any([signal, closed.signal]) : closed.signal
-  const batches = follow(mesh, Actors.method.consume, requests, stopped, () => isClosing)
-  try {
-    for (let batch = await batches.next(); !batch.done; batch = await batches.next()) {
-      const { sent, unanswered } = current
-      for (const { id, value, publisher, operationId } of [batch.value, ...batch.value.more]) {
-        const end = (told: { rejected?: string; answer?: Any | undefined }) => {
-          unanswered.delete(id)
-          void sent.push(create(ConsumeBatchSchema, { taken: [{ id, ...told }] }))
-        }
-        unanswered.add(id)
-        yield {
-          value: read<T>(topic, value),
-          publisher: publisher ? fullName(publisher) : '',
-          lagged: 0,
-          operationId,
-          accept: (answer) => end({ answer: anyOf(answer).value }),
-          reject: (reason = 'rejected') => end({ rejected: reason }),
-        }
-      }
+  const first = { system, topic, name, inOrder, prefetch, takesBatches: true, returnsMessages: true }
+  const messages = reopened(mesh, signal, (node, ended) => new Reader(node, first).messages(ended))
+  for await (const [{ id, value, publisher, operationId }, reader] of messages) {
+    yield {
+      value: read<T>(topic, value),
+      publisher: publisher ? fullName(publisher) : '',
+      lagged: 0,
+      operationId,
+      accept: (answer) => reader.answer({ id, answer: anyOf(answer).value }),
+      reject: (rejected = 'rejected') => reader.answer({ id, rejected }),
     }
-  } finally {
-    isClosing = true
-    current.sent.push(create(ConsumeBatchSchema, { hasAnsweredAll: current.unanswered.size === 0 }))
-    current.sent.end()
-    const timer = setTimeout(() => closed.abort(), CLOSE_MS)
-    try {
-      while (!(await batches.next()).done);
-    } catch {
-      // The node redelivers all messages that it has no answer to.
-    }
-    clearTimeout(timer)
   }
 }
 

@@ -126,6 +126,13 @@ export class Turns {
       cancel(this.#open.get(turn))
       this.#jobEnded(turn)
     }
+    for (const turn of batch.recalled) {
+      const task = this.#open.get(turn)
+      if (!task || task.isClaimed) continue
+      task.isClaimed = true
+      this.answers.giveBack(turn)
+      task.onEnd()
+    }
     if (batch.left) this.answers.end()
   }
 
