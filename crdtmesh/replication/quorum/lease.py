@@ -142,6 +142,14 @@ class Lease:
             self._kernel.timers.arm_by((Timer.LEASE, None), now_ns)
         self._wanted_until_ns = now_ns + WANTED_NS
 
+    def restart_grace(self, now_ns: int) -> None:
+        """Begins `GRACE_NS` again. Call it repeatedly while the store is unreachable.
+
+        Renewals wait for the store, so its outage looks like a partition. This node would then run the work that its
+        peers take over, and could not even record that.
+        """
+        self._lost_ns = self._unlinked_ns = now_ns
+
     def begin_catch_up(self) -> int:
         """Starts to fetch the events that the linked peers have now. Returns the round to pass to `has_caught_up`.
 

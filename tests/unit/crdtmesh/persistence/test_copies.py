@@ -64,7 +64,7 @@ def test_a_copy_holds_all_rows_but_those_left_out_whether_the_store_is_in_use_or
     if is_running:
         opened.write(LogRecord(b"three"))
         opened.store.close()
-    assert (1, 2, target.stat().st_size) == copied[1:]
+    assert (1, 2, target.stat().st_size) == (copied.state_rows, copied.log_rows, copied.size_bytes)
     assert KEPT == rows(target.parent)
 
 

@@ -43,6 +43,17 @@ def test_minority_waits_for_the_grace_period_and_is_then_isolated() -> None:
     assert [LeaseState.ISOLATED, LeaseState.CURRENT, LeaseState.CURRENT] == states(mesh)
 
 
+def test_grace_period_begins_only_after_an_outage_of_the_store() -> None:
+    mesh = holding("abc")
+    cut(mesh, "a", "bc")
+    for _ in range(3):
+        mesh["a"].replica.lease.restart_grace(mesh.now_ns)
+        run(mesh, 9)
+        assert LeaseState.WAITING is states(mesh)[0]
+    run(mesh, 2)
+    assert LeaseState.ISOLATED is states(mesh)[0]
+
+
 def test_each_of_two_voters_survives_the_other() -> None:
     mesh = holding("ab")
     cut(mesh, "a", "b")
