@@ -1,4 +1,4 @@
-"""Earlier releases as programs to run beside this one: the first, commit a01a7e5, and the latest, commit afffa618."""
+"""Earlier releases as programs to run beside this one: the first build of 0.1.0, and 0.2.0, the oldest peer."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 from zipfile import ZipFile
 
-RELEASE: Final = "a01a7e5"
-LATEST: Final = "afffa618"
+FIRST: Final = "a01a7e5"
+RELEASE: Final = "0872fb0a"
 ROOT: Final = Path(__file__).parents[2]
 
 
@@ -20,7 +20,7 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 def has_release() -> bool:
     """Returns whether the git history of this checkout contains the first release."""
     try:
-        return _git("cat-file", "-e", f"{RELEASE}^{{commit}}").returncode == 0
+        return _git("cat-file", "-e", f"{FIRST}^{{commit}}").returncode == 0
     except FileNotFoundError:  # no git
         return False
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.interop.released import unpack
+from tests.interop.released import FIRST, unpack
 from tests.unit.crdtmesh.replication.mesh import Mesh
 from tests.unit.crdtmesh.replication.test_large_documents import KEY, picture
 
@@ -23,7 +23,7 @@ def test_replica_of_the_first_release_keeps_a_picture_of_nearly_8_mib_and_passes
     done = subprocess.run(
         [sys.executable, str(Path(__file__).with_name("released_replica.py"))],
         input=b"".join(len(payload).to_bytes(4, "big") + payload for payload in payloads),
-        env={**os.environ, **unpack(tmp_path)},
+        env={**os.environ, **unpack(tmp_path, FIRST)},
         capture_output=True,
         check=False,
     )

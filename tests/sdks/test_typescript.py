@@ -16,7 +16,7 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import Nodes, linked
 from tests.e2e.test_endpoints import Guarded
 from tests.e2e.test_pods import pass_on
-from tests.interop.released import has_release, unpack
+from tests.interop.released import FIRST, has_release, unpack
 from tests.sdks.driver import ANSWER_TIMEOUT_S, Program, passes
 from tests.sdks.programs import TYPESCRIPT, build_go, copy_typescript
 from tests.sdks.toolchains import ROOT, require, run, save_programs, stale
@@ -42,7 +42,7 @@ async def test_the_package_passes_every_case(typescript: Path, tmp_path: Path) -
 @pytest.mark.skipif(not has_release(), reason="the history doesn't reach back to the first release")
 async def test_a_node_of_the_first_release_is_named_as_older(typescript: Path, tmp_path: Path) -> None:
     require("go")
-    environment = unpack(tmp_path / "release")
+    environment = unpack(tmp_path / "release", FIRST)
     node = LocalNode("old", tmp_path, cluster="old", arguments=("--discovery", "none"), environment=environment)
     await node.start()
     try:

@@ -30,7 +30,6 @@ class Load:
         self._numbers = itertools.count()
         self._tasks = set()
         self._is_stopped = False
-        self._unchecked = set()
         self.acknowledged = {ledger: set() for ledger in LEDGERS}
         self.refused = {ledger: set() for ledger in LEDGERS}
         self.jobs = []
@@ -42,10 +41,6 @@ class Load:
 
     def stop(self):
         self._is_stopped = True
-
-    async def excuse_repeats(self):
-        """Exempts the work so far from the checks for repeats, because an older release ran some of it."""
-        self._unchecked.update(map(str, range(next(self._numbers))), self.jobs, await self._state("cron"))
 
     async def _submit_all(self, kind):
         while not self._is_stopped:
@@ -113,7 +108,7 @@ class Load:
             for job, host in itertools.product(self.jobs, self._hosts)
             if not await self._observe(host.client, job, max(0.1, deadline - time.monotonic()))
         }
-        changed = {job for job, outcomes in self.outcomes.items() if len(outcomes) > 1} - self._unchecked
+        changed = {job for job, outcomes in self.outcomes.items() if len(outcomes) > 1}
         broken += listed("jobs: no outcome at some node", unfinished) + listed("jobs: outcome changed", changed)
         return broken + listed(
             "nothing was acknowledged", {kind for kind, number in self.totals().items() if not number}
@@ -129,9 +124,7 @@ class Load:
             await asyncio.sleep(1)
 
     def _repeats(self, ledger, state):
-        return listed(
-            f"{ledger}: applied twice", {task for task, times in state.items() if times > 1} - self._unchecked
-        )
+        return listed(f"{ledger}: applied twice", {task for task, times in state.items() if times > 1})
 
     def totals(self):
         """Returns the number of acknowledged tasks of each kind."""

@@ -13,8 +13,7 @@ from crdtmesh.sdk import CallError
 from tests.hosts.durable.load import SETTLE_S, Load, listed
 from tests.hosts.mesh import Mesh
 from tests.hosts.shape import Weather, between
-
-FIRST_WITH_JOBS = "ba5e0394"
+from tests.interop.released import RELEASE
 
 
 async def faults(mesh, seconds, seed, say):
@@ -74,7 +73,6 @@ async def upgrade(mesh, seconds, seed, say):
             await mesh.link()
             say(f"{host.name} is upgraded")
         await mesh.outgrow()
-        await load.excuse_repeats()
         await asyncio.sleep(10)
         await kill(mesh, mesh.hosts[0], 9)
     await mesh.link()
@@ -122,7 +120,7 @@ async def running(load):
 # For each scenario: its function, the number of nodes, the system of actors.py, and the commit that the nodes run.
 SCENARIOS = {
     "faults": (faults, 3, "system", ""),
-    "upgrade": (upgrade, 3, "system", FIRST_WITH_JOBS),
+    "upgrade": (upgrade, 3, "system", RELEASE),
     "survivor": (survivor, 2, "stateless", ""),
 }
 
