@@ -315,10 +315,17 @@ class Engine:
         await future
 
     async def finish_jobs(self) -> None:
-        """Stops starting jobs, announces the shutdown to hosts, and waits until the running jobs have ended."""
+        """Stops starting jobs, announces the shutdown to hosts, and waits for running jobs, then for tasks."""
         self.woken().finish_jobs()
         self.shutdown_begun.set()
         while self.runtime.jobs.running_count:  # noqa: ASYNC110 - an event would cost a check in every loop iteration
+            await asyncio.sleep(0.05)
+        await self.finish_tasks()
+
+    async def finish_tasks(self, host: HostId | None = None) -> None:
+        """Stops starting durable calls and messages on this node or on one host, and waits for the running ones."""
+        self.woken().finish_tasks(host)
+        while self.runtime.has_tasks(host):  # noqa: ASYNC110 - as in `finish_jobs`
             await asyncio.sleep(0.05)
 
     async def drain(self) -> None:

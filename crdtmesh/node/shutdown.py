@@ -1,8 +1,9 @@
 """The grace period of a node's shutdown.
 
 A shutdown has two stages that share one drain timeout. First the node starts no new jobs and waits for the running
-jobs. It reports that it is not ready but still serves all calls, because it cannot tell the calls of a job from those
-of other clients. Then it refuses new calls and waits for those in flight. A node without jobs skips the first stage.
+jobs, and then does the same with durable calls and messages. It reports that it is not ready but still serves all
+calls, because it cannot tell the calls of these handlers from those of other clients. Then it refuses new calls and
+waits for those in flight.
 """
 
 from __future__ import annotations

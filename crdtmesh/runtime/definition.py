@@ -6,7 +6,7 @@ have their own names, and the template's name as their parent. `registry.placeme
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from crdtmesh.common.cron_times import CronTimes
@@ -197,6 +197,9 @@ class ActorDefinition:
         is_available: another node may serve the opaque state while the actor's owner is unreachable. Both nodes may
             then write. The later value wins, and the other value is saved for inspection.
         in_order: actions that receive durable messages one at a time, in publishing order.
+        is_exclusive: one host gets all messages, and the others stand by.
+        prefetch: the most durable calls and messages that the host holds; 0 for the node's limit. Hosts that differ
+            only in this share the work.
         revisions_max: earlier opaque states to keep; 0 for none.
         snapshot_interval_ms: the minimum time between two revisions; 0 or less means the default.
         history_ms: the retention time of its events; 0 for an actor without a history.
@@ -224,6 +227,8 @@ class ActorDefinition:
     is_eager: bool = False
     is_available: bool = False
     in_order: frozenset[str] = frozenset()
+    is_exclusive: bool = False
+    prefetch: int = field(default=0, compare=False)
     revisions_max: int = 0
     snapshot_interval_ms: int = SNAPSHOT_INTERVAL_MS
     history_ms: int = 0

@@ -92,7 +92,13 @@ payload lists each subscription as [system, name, parent, topic].
 RIGHTS: Final = "\x1frights"
 """Requests rights of a bounded counter (`messaging.rights_exchange`)."""
 
-COMMANDS: Final = frozenset({RIGHTS, SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
+RECALL: Final = "\x1frecall"
+"""The internal command that takes back tasks that have not started. Its payload is their call ids, 8 bytes each."""
+
+HANDOFF: Final = "\x1fhandoff"
+"""The internal command that asks whether a node is running a task of a single-writer actor (`durable.handoffs`)."""
+
+COMMANDS: Final = frozenset({RECALL, HANDOFF, RIGHTS, SUBSCRIBED, STOP, MESSAGE, CONFLICT, CALLS, CONFIRM})
 """Commands between nodes (`node_commands`). The names are not printable, so they cannot collide with actions."""
 
 
@@ -256,6 +262,7 @@ class TurnColumns:
         turns, actors, actions, type_urls, payloads, timeouts_ms: the columns; `timeouts_ms` is the time that is left.
         extras: (turn, `CallExtra`) for the few turns that have optional fields, such as metadata.
         cancelled: turns whose caller no longer waits.
+        recalled: turns that the host should give back unless they have started.
         released: actors whose cached state the host may drop; their next turn comes with a whole state.
     """
 
@@ -265,6 +272,7 @@ class TurnColumns:
         "cancelled",
         "extras",
         "payloads",
+        "recalled",
         "released",
         "states",
         "timeouts_ms",
@@ -282,6 +290,7 @@ class TurnColumns:
         self.timeouts_ms: list[int] = []
         self.extras: list[tuple[int, CallExtra]] = []
         self.cancelled: list[int] = []
+        self.recalled: list[int] = []
         self.released: list[ActorAddress] = []
 
 

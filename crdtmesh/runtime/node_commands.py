@@ -14,13 +14,17 @@ from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.call_commands import CallCommands
+from crdtmesh.runtime.durable.handoffs import Handoffs
+from crdtmesh.runtime.durable.recalls import Recalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.errors import DefinitionConflict, ErrorCode, Outcome
 from crdtmesh.runtime.messages import (
     CALLS,
     CONFIRM,
     CONFLICT,
+    HANDOFF,
     MESSAGE,
+    RECALL,
     RESTORE,
     RIGHTS,
     STATE_CHANGED,
@@ -63,6 +67,8 @@ class Commands:
         conflicts: Conflicts,
         calls: CallCommands,
         publishing: Publishing,
+        recalls: Recalls,
+        handoffs: Handoffs,
         rights: RightsExchange,
     ) -> None:
         self._workflows = workflows
@@ -78,6 +84,8 @@ class Commands:
             MESSAGE: workflows.message_received,
             CONFLICT: self._conflict_received,
             CALLS: calls.asked,
+            RECALL: recalls.asked,
+            HANDOFF: handoffs.asked,
             SUBSCRIBED: publishing.confirm,
             CONFIRM: self._confirm_here,
             RIGHTS: rights.serve,

@@ -104,6 +104,8 @@ class Runtime:
         self._shared_calls = parts.shared_calls
         self._relay = parts.relay
         self._outbox = parts.outbox
+        self._recalls = parts.recalls
+        self._handoffs = parts.handoffs
         self._commands = parts.commands
         self._rights = parts.rights
         self.dead_letters, self.crons = parts.scheduler.dead_letters, parts.scheduler.crons
@@ -197,6 +199,7 @@ class Runtime:
         definitions = self._register(host, definitions)
         self._hosts.connect(host, definitions, keeps_state=keeps_state)
         self._kernel.lease.hold(is_held=True)
+        self._handoffs.host_connected()
         self._retire_replaced()
         if keeps_state and not is_reader:  # an HTTP host (no cached state) is never the host that this node starts
             self._router.validator.awaits_host = False
@@ -639,8 +642,26 @@ class Runtime:
         self._kernel.emit(OffersChanged())
         self.jobs.owners_changed()
 
+    def finish_tasks(self, host: HostId | None = None) -> None:
+        """Starts no further durable call or message on this node or on one host, and recalls the prefetched ones.
+
+        Other calls continue, because the running handlers may make calls.
+        """
+        if host is None:
+            self._recalls.stop()
+        elif (record := self._hosts.get(host)) is not None:
+            self._recalls.stop(record)
+
+    def has_tasks(self, host: HostId | None = None) -> bool:
+        """Whether this node, or one host, has durable calls or messages in flight. Complexity: O(calls in flight)."""
+        if host is None:
+            return bool(self._recalls.in_flight())
+        record = self._hosts.get(host)
+        return record is not None and bool(self._recalls.in_flight(record))
+
     def drain(self) -> None:
         """Refuses new calls of clients and peers from now on. Calls that were already accepted run to completion."""
+        self.finish_tasks()
         self._router.is_draining = True
         self._shared_calls.tick(now_ns=self._kernel.now_ns)
         self.jobs.drain()

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 
 from crdtmesh.runtime.durable.call_commands import CallCommands
 from crdtmesh.runtime.durable.call_index import CallIndex
+from crdtmesh.runtime.durable.handoffs import Handoffs
 from crdtmesh.runtime.durable.jobs.jobs import Jobs
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.jobs.submissions import Submissions
@@ -11,6 +12,7 @@ from crdtmesh.runtime.durable.messages.source import DurableMessages
 from crdtmesh.runtime.durable.outbox_relay import OutboxRelay
 from crdtmesh.runtime.durable.partial_links import PartialLinks
 from crdtmesh.runtime.durable.projection_views import ViewCalls
+from crdtmesh.runtime.durable.recalls import Recalls
 from crdtmesh.runtime.durable.scheduled_calls import ScheduledCalls
 from crdtmesh.runtime.durable.scheduler import Scheduler
 from crdtmesh.runtime.durable.shared_calls import SharedCalls
@@ -169,7 +171,19 @@ class Parts:
         self.conflicts = Conflicts(kernel, self.instances)
         exchange = RightsExchange(kernel, self.replies, self.turns, self.workflows, self.routes.reachable)
         self.rights = RightsFetcher(kernel, self.replies, self.turns.results.rights, exchange, self.publishing.apply)
+        self.recalls = Recalls(kernel, self.replies, self.turns, self.workflows, self.messages)
+        self.handoffs = Handoffs(
+            kernel,
+            dispatcher=self.scheduler.dispatcher,
+            offers=self.remote_offers,
+            routes=self.routes,
+            workflows=self.workflows,
+            replies=self.replies,
+            take_ballot=self.turns.state_access.ask,
+        )
         self.commands = Commands(
+            recalls=self.recalls,
+            handoffs=self.handoffs,
             workflows=self.workflows,
             routes=self.routes,
             lifecycle=self.lifecycle,
@@ -192,6 +206,7 @@ class Parts:
                 Need.CONFIRM: (self.workflows.confirm,),
                 Need.UNROUTE: (self.workflows.unroute,),
                 Need.EVENTS_LOST: (self.scheduler.projections.gaps.events_lost,),
+                Need.FIRST_BALLOT: (self.handoffs.begin,),
                 Need.VIEW: (self.views.take,),
                 Need.ACTIVATED: (self.scheduler.activated, self.channels.activated),
             }
@@ -208,6 +223,8 @@ class Parts:
                 TimedTask.JOBS: (self.jobs.tick, self.jobs.next_ns),
                 TimedTask.PUBLISH: (self.publishing.tick, self.publishing.next_ns),
                 TimedTask.RIGHTS: (self.rights.tick, self.rights.next_ns),
+                TimedTask.REBALANCE: (self.recalls.rebalance, self.messages.next_rebalance_ns),
+                TimedTask.HANDOFF: (self.handoffs.tick, self.handoffs.next_ns),
                 TimedTask.REPEAT: (self.reproposals.tick, self.reproposals.next_ns),
                 TimedTask.RELAY: (self.stranded.tick, self.stranded.next_ns),
                 TimedTask.LINKS: (self.links.tick, self.links.next_ns),

@@ -38,6 +38,9 @@ WAS_TAG: Final = "crdtmesh.was"
 IN_ORDER_TAG: Final = "crdtmesh.in-order"
 """Actions that get durable messages one at a time, in the order in which they were published: `["bill"]`."""
 
+PREFETCH_TAG: Final = "crdtmesh.prefetch"
+"""The most durable calls and messages of the actor that the host holds at once, including the running one."""
+
 LIMITS_TAG: Final = "crdtmesh.limits"
 """Concurrent jobs per action and host, as JSON: `[["encode", 2]]`. It also limits the calls of a `TASK` actor."""
 

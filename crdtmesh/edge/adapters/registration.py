@@ -30,6 +30,7 @@ from crdtmesh.wire.tags import (
     LIMIT_MAX,
     LIMITS_TAG,
     PLACEMENT_TAG,
+    PREFETCH_TAG,
     RETRY_TAG,
     REVISIONS_MAX,
     REVISIONS_TAG,
@@ -140,6 +141,7 @@ def _definition(system: str, name: str, actor: actor_pb2.Actor) -> ActorDefiniti
         handlers=_handlers(name, tags.get(HANDLERS_TAG, "[]")),
         events=_events(name, tags.get(EVENTS_TAG, "[]")),
         in_order=_in_order(name, tags.get(IN_ORDER_TAG, "[]"), actions),
+        prefetch=_prefetch(name, tags.get(PREFETCH_TAG, "0")),
         is_eager=_is_eager(actor),
         is_available=_is_available(name, tags.get(PLACEMENT_TAG, _PLACEMENTS[0])),
         revisions_max=_revisions_max(name, tags.get(REVISIONS_TAG, "0")),
@@ -275,6 +277,12 @@ def _revisions_max(name: str, text: str) -> int:
         raise RegistrationRefused(
             f"actor {name!r:.64}: tag {REVISIONS_TAG} of 0 to {REVISIONS_MAX} expected, got {text!r:.64}"
         )
+    return int(text)
+
+
+def _prefetch(name: str, text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) < 10):
+        raise RegistrationRefused(f"actor {name!r:.64}: tag {PREFETCH_TAG}: a count expected, got {text!r:.64}")
     return int(text)
 
 

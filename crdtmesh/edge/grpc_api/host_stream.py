@@ -64,6 +64,8 @@ class HostStream:
         # A marker that is queued after the last turn, once the host has asked to leave.
         self._last: TurnColumns | None = None
         self._is_shutdown_unsent = False
+        self._returns_turns = False
+        self._leaving: asyncio.Task[None] | None = None
         self._is_own = False
         self._pump: Pump[TurnColumns] = Pump(context.write, self._batches, passed=passed(context))
         self._spans = tracing.Spans() if tracing.is_on() else None
@@ -96,6 +98,8 @@ class HostStream:
         except MalformedBatch as error:
             await self._refuse(error)
         finally:
+            if self._leaving is not None:
+                self._leaving.cancel()
             self._engine.close_host(host)
             if self._is_own:
                 self._engine.own_host.streams -= 1
@@ -153,6 +157,20 @@ class HostStream:
         """Stops assigning turns to a host that is leaving, and tells it when the last turn has been sent."""
         # Jobs that the host has just answered must be recorded first, or they would start again elsewhere.
         await self._engine.flushed()
+        if not (self._returns_turns and self._engine.runtime.has_tasks(host)):
+            await self._dismiss(host)
+        elif self._leaving is None:
+            # This needs a task of its own, because the host's answers must be read meanwhile.
+            self._leaving = asyncio.create_task(self._dismiss_after_tasks(host))
+
+    async def _dismiss_after_tasks(self, host: HostId) -> None:
+        runtime = self._engine.woken()
+        runtime.host_finishing(host)
+        runtime.jobs.host_leaving(host)
+        await self._engine.finish_tasks(host)
+        await self._dismiss(host)
+
+    async def _dismiss(self, host: HostId) -> None:
         self._engine.woken().host_leaving(host)
         await self._engine.flushed()
         self._last = TurnColumns()
@@ -166,6 +184,7 @@ class HostStream:
         if not first.HasField("register"):
             raise RegistrationRefused("the first message of a host must carry `register`")
         self._is_own = first.node_pid == os.getpid()
+        self._returns_turns = first.returns_turns
         host = self._host = self._engine.open_host(self, definitions_from(first.register))
         if self._is_own:
             self._engine.own_host.streams += 1
@@ -279,6 +298,8 @@ class HostStream:
                     cancelled=cancelled if cancelled and cut is parts[-1] else None,
                 )
                 states, released = [], []
+            if columns.recalled:
+                yield actors_pb2.TurnBatch(recalled=columns.recalled)
         if is_last:
             yield actors_pb2.TurnBatch(left=True)
 
@@ -318,6 +339,7 @@ def _merged(items: list[TurnColumns]) -> Iterator[TurnColumns]:
         whole.timeouts_ms += more.timeouts_ms
         whole.extras += more.extras
         whole.cancelled += more.cancelled
+        whole.recalled += more.recalled
         whole.released += more.released
     yield whole
 
@@ -364,6 +386,8 @@ def _beginning(told: actors_pb2.HistoryBeginning) -> BaseSnapshot:
 
 
 def _failure(failed: actors_pb2.TurnFailure) -> TurnFailure:
+    if failed.is_returned:
+        return TurnFailure(failed.turn, "given back before it started", ErrorCode.NO_HOST)
     code = ErrorCode.UNKNOWN_ACTION if failed.unknown_action else ErrorCode.HANDLER_ERROR
     if failed.is_unreadable:
         return TurnFailure(failed.turn, as_unreadable(failed.message), code)

@@ -99,9 +99,12 @@ class Messages:
             actions=frozenset({DEFAULT_ACTION}),
             channels=(Channel(first.topic, DEFAULT_ACTION),),
             in_order=frozenset({DEFAULT_ACTION} if first.in_order else ()),
+            # Readers from before consumer groups set neither field, and rely on being the only active reader.
+            is_exclusive=not (first.takes_batches or first.in_order),
+            prefetch=first.prefetch,
         )
         await self.create(first.system, first.topic, first.name)
-        reader = _Reader(self._engine, definition, takes_batches=first.takes_batches)
+        reader = _Reader(self._engine, definition, first)
         try:
             await context.send_initial_metadata(())
             async with companion(reader.write(context)):
@@ -121,9 +124,11 @@ class Messages:
 class _Reader:
     """One stream of a named subscription. The runtime gives it a window of messages, and more as it answers."""
 
-    def __init__(self, engine: Engine, definition: ActorDefinition, *, takes_batches: bool) -> None:
+    def __init__(self, engine: Engine, definition: ActorDefinition, first: actors_pb2.ConsumeBatch) -> None:
         self._engine = engine
-        self._takes_batches = takes_batches
+        self._takes_batches = first.takes_batches
+        self._returns_messages = first.returns_messages
+        self._recalled: list[int] = []
         self._unanswered: dict[int, None] = {}
         self._unsent: deque[actors_pb2.KeptMessage] = deque()
         self._has_unsent = asyncio.Event()
@@ -136,6 +141,9 @@ class _Reader:
         for turn, type_url, payload in zip(columns.turns, columns.type_urls, columns.payloads, strict=True):
             self._unanswered[turn] = None
             self._unsent.append(_to_proto(turn, type_url, payload, extras.get(turn)))
+            self._has_unsent.set()
+        if columns.recalled and self._returns_messages:
+            self._recalled += columns.recalled
             self._has_unsent.set()
 
     def deliver_notice(self, message: str) -> None:
@@ -153,6 +161,9 @@ class _Reader:
                     size += unsent[0].ByteSize()
                     message.more.append(unsent.popleft())
                 await context.write(message)
+            if self._recalled:
+                recalled, self._recalled = self._recalled, []
+                await context.write(actors_pb2.KeptMessage(recalled=recalled))
 
     def take(self, batch: actors_pb2.ConsumeBatch) -> None:
         """Passes the reader's acknowledgements and rejections to the runtime."""
@@ -163,6 +174,9 @@ class _Reader:
                 failures.append(TurnFailure(taken.id, taken.rejected or "rejected", ErrorCode.HANDLER_ERROR))
             else:
                 answers.append((taken.id, taken.answer.type_url, taken.answer.value, ()))
+        for turn in batch.returned:
+            self._unanswered.pop(turn, None)
+            failures.append(TurnFailure(turn, "given back before it was read", ErrorCode.NO_HOST))
         self._has_answered_all = batch.has_answered_all
         self._engine.host_answered(self.host, answers, failures)
 

@@ -174,6 +174,17 @@ class Dispatcher:
         """Whether a task has started and its completion is not written yet."""
         return key in self._runs
 
+    def runs_tasks(self, actor: ActorAddress) -> bool:
+        """Whether a task of an actor's queue has started here, and its completion is not written yet."""
+        return self._ownership.queue_of(TaskList(CallKind.CALL, actor)).name in self._busy
+
+    def has_due_tasks(self, actor: ActorAddress) -> bool:
+        """Whether an actor's queue has tasks that have started here, or that this node may not start."""
+        if not (self._busy or self._parking.has_parked):
+            return False
+        name = self._ownership.queue_of(TaskList(CallKind.CALL, actor)).name
+        return name in self._busy or self._parking.is_parked(name)
+
     def withhold(self, key: EntryKey) -> bool:
         """Keeps a task from starting for `WITHHOLD_NS`. Returns False if it has already reached a host or a peer."""
         if key in self._runs and not self._recall(self._runs[key]):
@@ -262,7 +273,7 @@ class Dispatcher:
             return False  # this runs twice in every pass, also on nodes without tasks
         if self._lost:
             self._charge_losses()
-        written = self._completions.flush(is_urgent=self._router.is_draining or not self._in_flight)
+        written = self._completions.flush(is_urgent=not self._kernel.takes_tasks or not self._in_flight)
         for task in written:
             self._release(self._runs[task.key])
         has_news, self._has_news = self._has_news or bool(written) or self._parking.has_ready, False
@@ -293,7 +304,7 @@ class Dispatcher:
     def _serve(self, task_list: TaskList) -> int:
         """Starts as many of an actor's due tasks as ownership and the in-flight limits allow. Returns how many."""
         source = self._sources[task_list.kind]
-        if not source.has_tasks(task_list) or self._kernel.replica.is_read_only:
+        if not source.has_tasks(task_list) or self._kernel.replica.is_read_only or not self._kernel.takes_tasks:
             return 0
         queue = self._ownership.queue_of(task_list)
         permit = self._ownership.permit(queue, is_busy=queue.name in self._busy)

@@ -31,6 +31,10 @@ class Parking:
         """Whether any actor's due tasks are set aside, because this node may not run them now."""
         return bool(self._parked)
 
+    def is_parked(self, name: str) -> bool:
+        """Whether due tasks of a queue are set aside."""
+        return name in self._parked
+
     def wake(self, task_list: TaskList) -> None:
         """Asks the dispatcher to try to start one actor's due calls or messages."""
         self._ready[task_list] = None

@@ -164,6 +164,11 @@ class Scheduler:
         kernel.lease.listeners.append(self._lease_changed)
         self._arm()
 
+    @property
+    def dispatcher(self) -> Dispatcher:
+        """The component that starts the due calls and messages."""
+        return self._dispatcher
+
     # --- actors and hosts
 
     def activated(self, definition: ActorDefinition, now_ns: int) -> None:

@@ -52,6 +52,9 @@ Each host may use only its equal share, so that hosts that never acknowledge can
 
 STALLED_NS: Final = 1_000_000_000
 
+REBALANCE_NS: Final = 250_000_000
+"""How long a message may wait at a busy consumer before it is recalled for an idle consumer."""
+
 
 class Consumer(NamedTuple):
     """A host that shares a subscriber's messages with other hosts: its node's name, and that node's id for the host."""
@@ -68,7 +71,7 @@ class Consumer(NamedTuple):
 def shared_actions(definition: ActorDefinition) -> list[str]:
     """Returns the subscribing actions whose messages are load-balanced over all hosts of the actor."""
     is_named = definition.kind is not Kind.TASK and not definition.has_instances and not definition.address.parent
-    if definition.state is not StateKind.NONE or not is_named:
+    if definition.state is not StateKind.NONE or not is_named or definition.is_exclusive:
         return []
     return sorted({channel.action or DEFAULT_ACTION for channel in definition.channels} - definition.in_order)
 
@@ -112,6 +115,8 @@ class Balancer:
     def __init__(self) -> None:
         self._position = 0
         self._held: dict[Consumer, int] = {}
+        # How many of these messages each host already held at the last `take_overloaded`.
+        self._old: dict[Consumer, int] = {}
         # A host counts as stalled from `_stalled_ns` on, unless it responds before then. If a delivery fails without a
         # response, the host is avoided until `_avoided_ns`.
         self._stalled_ns: dict[Consumer, int] = {}
@@ -155,9 +160,18 @@ class Balancer:
     def ended(self, consumer: Consumer, *, has_answered: bool, now_ns: int) -> None:
         """Records that a delivery to a host has ended. `has_answered` is True if its handler returned or raised."""
         self._held[consumer] -= 1
+        if consumer in self._old:
+            self._old[consumer] -= 1
         if not has_answered:
             self._avoided_ns[consumer] = now_ns + STALLED_NS
         if not self._held[consumer]:
             del self._held[consumer], self._stalled_ns[consumer]
         elif has_answered:
             self._stalled_ns[consumer] = now_ns + STALLED_NS
+
+    def take_overloaded(self, consumers: Sequence[Consumer], *, now_ns: int) -> list[Consumer]:
+        """Returns the hosts that still hold several messages from before the previous call, if another host is idle."""
+        old, self._old = self._old, dict(self._held)
+        if any(each not in self._held and self._avoided_ns.get(each, 0) <= now_ns for each in consumers):
+            return [each for each, count in old.items() if count > 1]
+        return []

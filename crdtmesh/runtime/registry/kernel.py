@@ -50,6 +50,8 @@ class Need(enum.Enum):
     """Record which projections will miss history events that are about to be deleted. Takes an `EventsLost`."""
     VIEW = enum.auto()
     """Answer a call that queries a projection's SQL view, from this node's copy of the view's table."""
+    FIRST_BALLOT = enum.auto()
+    """Request an activation's first ballot, once its actor has finished its running task on another node."""
     ACTIVATED = enum.auto()
     """Start the timers and subscriptions of an actor that has just been activated. Takes its definition."""
 
@@ -75,6 +77,7 @@ class Kernel:
         gate: says whether all members support the features that version 0.2.0 lacks.
         unreadable: the queued work that local hosts could not read.
         crashes: decides which task is blamed for a host's crash.
+        takes_tasks: False once the node is shutting down, and starts no further durable call or message.
         earlier_runs: the replica ids under which this node wrote before.
     """
 
@@ -93,6 +96,7 @@ class Kernel:
         self.unreadable: Final = UnreadableWork()
         self.crashes: Final = CrashBlame()
         self._started_ns: Final = now_ns
+        self.takes_tasks = True
         self.earlier_runs: set[bytes] = set()
         self.lease: Final = LeaseView(replica.lease, placement.node, lambda: self.now_ns)
         self.name_of: Callable[[Turn], str] = _name_of

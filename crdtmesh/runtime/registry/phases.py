@@ -107,6 +107,10 @@ class TimedTask(enum.IntEnum):
     """Does the bookkeeping for jobs that is due, such as storing their progress."""
     PUBLISH = enum.auto()
     """Publishes the durable messages that were held back until this node had learned the subscriptions."""
+    REBALANCE = enum.auto()
+    """Takes prefetched messages back from slow consumers (`durable.recalls`)."""
+    HANDOFF = enum.auto()
+    """Asks again whether a moving actor has finished its task on another node (`durable.handoffs`)."""
     REPEAT = enum.auto()
     """Repeats under a ballot the writes that reached a linearizable register without one (`routing.reproposals`)."""
     RELAY = enum.auto()

@@ -77,6 +77,7 @@ class Turn:
         is_one_way: no client waits for its outcome. Its timeout restarts when it is dispatched.
         is_void: the host's result will be discarded, because the turn saw the changes of an earlier turn that the node
             rejected.
+        is_recalled: its host or peer was asked to give it back (`durable.recalls`).
         has_written: it changed the state. The change is not necessarily committed yet.
         type_url, payload, failure: the reply, while it waits for the commit.
         update: the update of an UPDATE turn; None otherwise.
@@ -107,6 +108,7 @@ class Turn:
     peer: "Peer | None" = None
     is_one_way = False
     is_void = False
+    is_recalled = False
     has_written = False
     type_url = ""
     payload = b""
@@ -154,6 +156,12 @@ class Turn:
         caller, extra = self.caller, self.call[6]
         is_client = caller is not None and caller.id is not None
         return is_client and (extra is None or WAITING_METADATA not in extra.metadata)
+
+    @property
+    def is_task(self) -> bool:
+        """Whether the call is an attempt of a durable call or message."""
+        extra = self.call[6]
+        return extra is not None and extra.is_kept
 
     @property
     def is_wanted(self) -> bool:
@@ -358,6 +366,7 @@ class Host:
             one turn per actor at a time.
         window_max: the most turns of one actor that it may have in flight.
         is_finishing: the host or its node is shutting down, so the host gets no new jobs.
+        takes_tasks: False once the host is leaving, and gets no further durable call or message.
     """
 
     __slots__ = (
@@ -369,6 +378,7 @@ class Host:
         "is_finishing",
         "keeps_state",
         "out",
+        "takes_tasks",
         "turn_count",
         "window_max",
     )
@@ -376,6 +386,7 @@ class Host:
     def __init__(self, host_id: HostId, *, keeps_state: bool, window_max: int) -> None:
         self.id = host_id
         self.is_finishing = False
+        self.takes_tasks = True
         self.keeps_state = keeps_state
         self.window_max = window_max if keeps_state else 1
         self.definitions: dict[ActorAddress, ActorDefinition] = {}

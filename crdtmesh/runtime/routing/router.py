@@ -415,6 +415,8 @@ class Router:
         if not turn.is_wanted:
             turn.phase = TurnPhase.DONE
             self._live.pop(turn.number, None)
+        elif turn.is_task and not self._kernel.takes_tasks:
+            self._turns.recall(turn)
         elif turn.update is not None:
             self.place_update(turn, turn.update, now_ns=now_ns)
         else:

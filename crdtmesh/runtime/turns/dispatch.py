@@ -142,7 +142,12 @@ class Turns:
 
     def _hand_out(self, activation: Activation, turn: Turn, now_ns: int) -> bool:
         """Dispatches a handler's turn, or ends it without running it. Returns False if the turn must wait."""
-        if not self._has_capacity(activation, now_ns):
+        is_task = turn.is_task
+        if is_task and not (self._kernel.takes_tasks and activation.host.takes_tasks):
+            self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "the host is shutting down")
+            return True
+        is_full = is_task and 0 < activation.definition.prefetch <= len(activation.in_flight)
+        if is_full or not self._has_capacity(activation, now_ns):
             return False
         if activation.runs_concurrently and turn.kind is TurnKind.HANDLER:
             definition, host = activation.definition, activation.host
@@ -331,6 +336,18 @@ class Turns:
             self.columns(host).timeouts_ms[-1] = 0
         else:
             self.deadlines.add(turn.deadline_ns, turn.number)
+
+    def recall(self, turn: Turn) -> None:
+        """Fails a task with `no_host` if it is still queued, and otherwise asks its local host to give it back."""
+        activation = turn.activation
+        if turn.phase is TurnPhase.QUEUED:
+            if activation is not None:
+                activation.mailbox.remove(turn)
+            self._replies.fail(turn, ErrorCode.NO_HOST, Outcome.NOT_APPLIED, "taken back before it started")
+        elif turn.phase is TurnPhase.DISPATCHED and activation is not None and not turn.is_recalled:
+            turn.is_recalled = True
+            if activation.host.keeps_state:  # other hosts get one turn at a time
+                self.columns(activation.host).recalled.append(turn.number)
 
     def columns(self, host: Host) -> TurnColumns:
         """Returns the batch of turns, state updates and cancellations that is being collected for a host."""

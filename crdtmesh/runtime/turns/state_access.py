@@ -82,8 +82,10 @@ class StateAccess:
             return False
         if activation.claim.preemptions:
             self.pauses.begin(activation, now_ns=now_ns)
-        else:
+        elif activation.claim.has_ballot:
             self.ask(activation, now_ns=now_ns)
+        else:
+            self._kernel.delegate(Need.FIRST_BALLOT, activation, now_ns)
         return True
 
     def ask(self, activation: Activation, *, now_ns: int) -> None:

@@ -41,6 +41,7 @@ class Marks:
         follows: the actors or templates whose events it consumes, each with its `from_start` flag.
         followed_as: the method's earlier names, from `@follows(was=...)`.
         is_in_order: durable messages are delivered one at a time, in order.
+        prefetch: the most messages that a host holds; 0 for the default.
     """
 
     name: str | None = None
@@ -53,6 +54,7 @@ class Marks:
     follows: tuple[tuple[str, bool], ...] = ()
     followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
+    prefetch: int = 0
 
 
 @overload
@@ -165,19 +167,24 @@ def _scheduled(every: Any, cron: str, zone: str) -> Callable[[F], F]:
     return mark
 
 
-def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
+def listens(*topics: str, in_order: bool = False, prefetch: int = 0) -> Callable[[F], F]:
     """Subscribes a method to topics: each message runs it as an action. See `Context.broadcast`.
 
     If an actor has several hosts, one of them gets each message. Durable messages wait while there is no host. If the
-    action fails, they are redelivered, by default up to eight times (see `Retry`). A stateful actor deduplicates them.
+    action fails, they are redelivered, by default up to eight times (see `Retry`). An actor with single-writer
+    state applies each of them once.
 
     Args:
         topics: topics in the actor's system.
         in_order: deliver durable messages one at a time, in the order in which each node published them.
+        prefetch: the most durable messages that a host holds for this actor, including the running one. The default and
+            maximum is 64. The lowest value among the actor's methods applies.
 
     Raises:
-        DefinitionError: no topic is given, or a topic is empty.
+        DefinitionError: no topic is given, a topic is empty, or `prefetch` is negative.
     """
+    if type(prefetch) is not int or prefetch < 0:
+        raise DefinitionError(f"listens: prefetch must be a number of messages, got {prefetch!r:.64}")
     if not topics or not all(isinstance(topic, str) and topic for topic in topics):
         raise DefinitionError(f"listens: expected one or more topics, such as @listens('sold'), got {topics!r:.64}")
 
@@ -185,6 +192,7 @@ def listens(*topics: str, in_order: bool = False) -> Callable[[F], F]:
         marks = _marks(method)
         marks.topics = (*topics, *marks.topics)
         marks.is_in_order = marks.is_in_order or in_order
+        marks.prefetch = prefetch or marks.prefetch
         return method
 
     return mark

@@ -70,6 +70,7 @@ class ActionSpec:
         events: the names of the event classes that the projection accepts; empty for all.
         followed_as: the projection's earlier names.
         is_in_order: durable messages are delivered one at a time, in order.
+        prefetch: the most messages that a host holds; 0 for the default.
         was: its earlier names.
     """
 
@@ -89,6 +90,7 @@ class ActionSpec:
     events: tuple[str, ...] = ()
     followed_as: tuple[str, ...] = ()
     is_in_order: bool = False
+    prefetch: int = 0
     was: tuple[str, ...] = ()
 
     @property
@@ -452,6 +454,7 @@ def _action_spec(name: str, method: Callable[..., Any], marks: Marks) -> ActionS
         events=events,
         followed_as=marks.followed_as,
         is_in_order=marks.is_in_order,
+        prefetch=marks.prefetch,
         was=marks.was,
     )
 

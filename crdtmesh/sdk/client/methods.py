@@ -255,6 +255,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         *,
         name: str = "",
         in_order: bool = False,
+        prefetch: int = 0,
         patience: float | None = None,
         returns: Any = Any,
     ) -> AsyncGenerator[ChannelMessage, None]:
@@ -279,6 +280,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             topic: the topic.
             name: the name of a subscription that outlives this program, until `unsubscribe`; empty for none.
             in_order: with a name: one program gets one message at a time, in order, and the others stand by.
+            prefetch: with a name: the most unacknowledged messages that this reader holds; by default and at most 64.
             patience: the reconnect timeout in seconds, as for `watch`.
             returns: the class of the messages' values.
 
@@ -287,7 +289,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             UnreadableAnswer: a value cannot be read as `returns`. A named subscription has rejected that message.
         """
         if name:
-            waiting = consumed(self._dialer(patience), system, topic, name, in_order=in_order)
+            waiting = consumed(self._dialer(patience), system, topic, name, in_order=in_order, prefetch=prefetch)
             async with contextlib.aclosing(waiting):
                 async for message, take in waiting:
                     try:

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Self
 import grpc.aio
 
 from crdtmesh.sdk.errors import CallError
+from crdtmesh.sdk.transport.blocked_loop import BLOCKED_S, catch_up
 from crdtmesh.sdk.transport.messages import message_of
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.sdk.transport.resuming import Dialer, Resumed
@@ -95,7 +96,10 @@ class _AtOnce:
 
 
 class _ConsumeStream:
-    """One `Consume` call. It yields single messages, and sends acknowledgements in batches."""
+    """One `Consume` call. It yields single messages, and sends acknowledgements in batches.
+
+    It reads ahead of the program, so that it notices when the node recalls messages or the call ends.
+    """
 
     def __init__(self, call: Any, first: actors_pb2.ConsumeBatch) -> None:
         self._call = call
@@ -106,19 +110,47 @@ class _ConsumeStream:
         self._unsent: deque[actors_pb2.Taken] = deque()
         self._has_unsent = asyncio.Event()
         self._is_woken = self._is_closing = False
+        self._returned: list[int] = []
+        self._has_news = asyncio.Event()
+        self._error: Exception | None = None
+        self._yielded_s = self._loop.time()
+        self._reader = asyncio.create_task(self._read())
         self._writer = asyncio.create_task(self._write(first))
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> tuple[actors_pb2.KeptMessage, Take]:
-        if not self._unread:
-            if (batch := await self._call.read()) is grpc.aio.EOF:
-                raise StopAsyncIteration
-            self._unread.extend((batch, *batch.more))
+        if self._unread and self._loop.time() > self._yielded_s + BLOCKED_S:
+            await catch_up()
+        while not self._unread:
+            if self._reader.done():
+                raise self._error or StopAsyncIteration
+            self._has_news.clear()
+            await self._has_news.wait()
+        self._yielded_s = self._loop.time()
         message = self._unread.popleft()
         self._unanswered.add(message.id)
         return message, partial(self._answer, message.id)
+
+    async def _read(self) -> None:
+        try:
+            while (batch := await self._call.read()) is not grpc.aio.EOF:
+                if batch.recalled:
+                    self._give_back(set(batch.recalled))
+                else:
+                    self._unread.extend((batch, *batch.more))
+                    self._has_news.set()
+        except Exception as error:
+            self._error = error
+        finally:
+            self._unread.clear()  # they cannot be acknowledged, so the node redelivers them
+            self._has_news.set()
+
+    def _give_back(self, recalled: set[int]) -> None:
+        self._returned += [message.id for message in self._unread if message.id in recalled]
+        self._unread = deque(message for message in self._unread if message.id not in recalled)
+        self._has_unsent.set()
 
     def _answer(self, number: int, answer: Any, rejected: str | None) -> None:
         """Queues an acknowledgement. The synchronous client calls this from another thread."""
@@ -142,15 +174,15 @@ class _ConsumeStream:
                     await asyncio.sleep(_BATCH_S)
                 self._has_unsent.clear()
                 self._is_woken = False
-                while self._unsent:
+                while self._unsent or self._returned:
                     await self._call.write(self._next_batch())
             await self._call.write(actors_pb2.ConsumeBatch(has_answered_all=not self._unanswered))
             await self._call.done_writing()
-            while await self._call.read() is not grpc.aio.EOF:
-                pass
+            await asyncio.wait([self._reader])
 
     def _next_batch(self) -> actors_pb2.ConsumeBatch:
-        batch, size = actors_pb2.ConsumeBatch(), 0
+        batch, size = actors_pb2.ConsumeBatch(returned=self._returned), 0
+        self._returned = []
         while self._unsent and size < _BATCH_BYTES:
             size += self._unsent[0].ByteSize()
             batch.taken.append(self._unsent.popleft())
@@ -164,20 +196,30 @@ class _ConsumeStream:
 
     def cancel(self) -> None:
         """Ends the call at once. The node redelivers all messages that were neither accepted nor rejected."""
+        self._reader.cancel()
         self._writer.cancel()
         self._call.cancel()
 
 
 async def consumed(
-    nodes: Dialer, system: str, topic: str, name: str, *, in_order: bool = False
+    nodes: Dialer, system: str, topic: str, name: str, *, in_order: bool = False, prefetch: int = 0
 ) -> AsyncGenerator[tuple[Any, Take], None]:
     """Yields the messages of a named subscription, each with the function that reports its outcome.
 
     Raises:
         CallError: a node refused the subscription, or no node was reachable for too long.
     """
+    if prefetch < 0:
+        raise ValueError(f"prefetch: expected a number of messages, got {prefetch}")
     first = message_of(
-        actors_pb2.ConsumeBatch, system=system, topic=topic, name=name, in_order=in_order, takes_batches=True
+        actors_pb2.ConsumeBatch,
+        system=system,
+        topic=topic,
+        name=name,
+        in_order=in_order,
+        prefetch=prefetch,
+        takes_batches=True,
+        returns_messages=True,
     )
     stream: _ConsumeStream | None = None
 

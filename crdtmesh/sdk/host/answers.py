@@ -76,6 +76,10 @@ class Answers:
             )
         )
 
+    def give_back(self, turn: int) -> None:
+        """Reports that a recalled turn has not started, and never will."""
+        self._failures.append(pb.TurnFailure(turn=turn, is_returned=True))
+
     def report_progress(self, turn: int, fraction: float, text: str) -> None:
         """Queues a job's progress report, replacing any unsent report of that job."""
         text = text[:STEP_CHARS_MAX].encode(errors="replace").decode()

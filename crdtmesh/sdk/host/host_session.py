@@ -40,6 +40,7 @@ from crdtmesh.wire.tags import (
     IN_ORDER_TAG,
     LIMITS_TAG,
     NODE_PID_VARIABLE,
+    PREFETCH_TAG,
     RETRY_TAG,
     WAS_TAG,
 )
@@ -152,7 +153,9 @@ class HostSession:
 
     async def _register(self) -> None:
         request, node_pid = registration(self._system), int(os.environ.get(NODE_PID_VARIABLE, "0"))
-        await self._call.write(pb.HostBatch(register=request, schemas=action_schemas(self._system), node_pid=node_pid))
+        await self._call.write(
+            pb.HostBatch(register=request, schemas=action_schemas(self._system), returns_turns=True, node_pid=node_pid)
+        )
         first = await self._call.read()
         if first is grpc.aio.EOF or not first.HasField("registered"):
             raise StreamError("expected an answer to the registration, got none")
@@ -237,7 +240,8 @@ class HostSession:
         """Tells the node which stage of its shutdown this host has reached."""
         if may_leave:
             self._is_leaving = True
-            asyncio.get_running_loop().call_later(LEAVE_TIMEOUT_S, self._leave)
+            if not self._calls.run:  # a node that sends its run id confirms, once the running messages have ended
+                asyncio.get_running_loop().call_later(LEAVE_TIMEOUT_S, self._leave)
             await self._call.write(pb.HostBatch(leaving=True))
         elif not self._is_finishing:
             self._is_finishing = True
@@ -322,6 +326,8 @@ def _declared(spec: ActorSpec, system: str) -> actor_pb2.Actor:
     in_order = [item.name for _, item in sorted(spec.actions.items()) if item.is_in_order]
     if in_order:
         actor.metadata.tags[IN_ORDER_TAG] = json.dumps(in_order)
+    if prefetch := [item.prefetch for item in spec.actions.values() if item.prefetch]:
+        actor.metadata.tags[PREFETCH_TAG] = str(min(prefetch))
     limits = [[item.name, item.limit] for _, item in sorted(spec.actions.items()) if item.limit is not None]
     if limits:
         actor.metadata.tags[LIMITS_TAG] = json.dumps(limits)

@@ -40,6 +40,7 @@ from crdtmesh.sdk.host.job_turns import STREAM_CLOSED, JobHandlers
 from crdtmesh.sdk.host.streams import Streams
 from crdtmesh.sdk.host.turn_results import CALLER_LEFT, TurnResults
 from crdtmesh.sdk.names import nearest
+from crdtmesh.sdk.transport.blocked_loop import BLOCKED_S, catch_up
 from crdtmesh.sdk.transport.refs import ActorRef
 from crdtmesh.wire.gen.crdtmesh.v1 import actors_pb2 as pb
 
@@ -159,6 +160,8 @@ class Turns:
             # The node merges a turn and its cancellation into one batch if both were queued for this host.
             self._cancelled.update(set(batch.cancelled).intersection(turns))
             self._cancel(batch.cancelled)
+        if batch.recalled:
+            self._give_back(batch.recalled)
 
     def run(self) -> Waiting | None:
         """Starts the turns in the next part of the batch, in order.
@@ -192,10 +195,15 @@ class Turns:
                 self._running[turn] = None
                 continue
             timeout_s = timeout_ms / 1_000 if timeout_ms else None
+            began_s = 0.0 if extra is None else self._now_s()
             waiting = self._begin(route, turn, type_url, payload, extra, timeout_s=timeout_s)
             if waiting is not None:
                 self._arm(turn, timeout_s)
                 return waiting
+            if extra is not None and self._now_s() > began_s + BLOCKED_S:
+                # Queue the actor's further turns, so that the node can recall them. Durable turns have extras.
+                route.record.is_busy = True
+                self.spawn(self._run_queue(route.record, has_blocked=True))
         self._unstarted -= TURNS_AT_ONCE
         self._part = itertools.islice(self._columns, TURNS_AT_ONCE)
         return None
@@ -246,26 +254,43 @@ class Turns:
                 logs.event(log, logging.WARNING, "turn.not_cancelled", count=len(late))
         await self._streams.close()
 
-    async def _run_queue(self, record: ActorRecord) -> None:
+    async def _run_queue(self, record: ActorRecord, *, has_blocked: bool = False) -> None:
         """Processes an actor's queue until it is empty or a turn suspends. That turn then keeps this task."""
         while record.queue:
+            if has_blocked:
+                has_blocked = False
+                self._answered()
+                await catch_up()
+                continue
             item = record.queue.popleft()
             if isinstance(item, StateChange | OpaqueChange):
                 record.apply(item)
                 continue
-            self._running.pop(item.turn, None)
+            if item.turn not in self._running:  # it was given back
+                continue
+            del self._running[item.turn]
             left = None if item.deadline is None else item.deadline - self._now_s()
             if item.turn in self._cancelled or (left is not None and left <= 0):
                 self._skip(item.turn)
                 continue
+            began_s = self._now_s()
             waiting = self._begin(item.route, item.turn, item.type_url, item.payload, item.extra, timeout_s=left)
             if waiting is not None:
                 self._answered()
                 self._arm(item.turn, left)
                 await self.finish(waiting)
                 return
+            has_blocked = self._now_s() > began_s + BLOCKED_S
         record.is_busy = False
         self._answered()
+
+    def _give_back(self, turns: Sequence[int]) -> None:
+        """Returns the recalled turns that still wait in an actor's queue."""
+        for turn in turns:
+            if turn in self._running and self._running[turn] is None:
+                del self._running[turn]
+                self._cancelled.discard(turn)
+                self.answers.give_back(turn)
 
     def _skip(self, turn: int) -> None:
         self._cancelled.discard(turn)

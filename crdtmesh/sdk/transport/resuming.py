@@ -111,7 +111,7 @@ class Resumed:
         """
         while True:
             if self._call is None:
-                self._call = await self._open_call(self._failure)
+                self._call = await self._open()
                 self._messages = aiter(self._call)
             try:
                 message = await self._read()
@@ -130,6 +130,16 @@ class Resumed:
             self._call.cancel()
             self._call = self._messages = None
 
+    async def _open(self) -> Any:
+        """Opens the call. Tries again if the client closes the channel meanwhile, as it does with a stalled node."""
+        while True:
+            try:
+                return await self._open_call(self._failure)
+            except (asyncio.CancelledError, grpc.aio.UsageError):
+                if _is_cancelling():
+                    raise
+            await asyncio.sleep(self._backoff.next_s())
+
     async def _read(self) -> Any:
         try:
             with kept_cancellation():
@@ -139,8 +149,7 @@ class Resumed:
         except grpc.aio.AioRpcError as error:
             raise call_error(error) from None
         except asyncio.CancelledError:
-            # Closing a channel cancels its calls, which looks like a cancellation of this task.
-            if (task := asyncio.current_task()) is not None and task.cancelling():
+            if _is_cancelling():
                 raise
             raise ConnectionLost("the connection broke", outcome="not_applied") from None
 
@@ -156,6 +165,12 @@ class Resumed:
             if now >= self._hosts_until:
                 raise error
         self._failure = error
+
+
+def _is_cancelling() -> bool:
+    """Whether this task was cancelled. Closing a channel cancels its calls, which raises the same exception."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
 
 
 def _is_transient(error: CallError) -> bool:

@@ -33,6 +33,7 @@ class Backlog:
             messages, size in bytes).
         count, size_bytes: the totals.
         taken: the messages that were handed to the dispatcher, by operation id.
+        failed: those of them that wait for a retry after a failed attempt.
         hosted_ns: when the group was last seen to have a host, or when its backlog began.
     """
 
@@ -42,6 +43,7 @@ class Backlog:
         self.blocks: dict[EntryKey, tuple[int, int, int]] = {}
         self.count = self.size_bytes = 0
         self.taken: dict[bytes, Stored] = {}
+        self.failed: set[bytes] = set()
         self.hosted_ns = now_ns
         # Messages are stored in entries called blocks, which are decoded lazily. `_unread` is a heap of the blocks that
         # are not decoded yet. `_next` is a heap of the decoded messages. Both may hold items that have since been
@@ -124,6 +126,7 @@ class Backlog:
 
     def release(self, name: bytes) -> None:
         """Makes a message that was being delivered available again. `peek` ignores it if it was removed meanwhile."""
+        self.failed.discard(name)
         if (stored := self.taken.pop(name, None)) is not None:
             for each in (stored, *self._repeated.pop(name, ())):
                 heappush(self._next, each)
@@ -132,6 +135,7 @@ class Backlog:
         """Stops tracking the delivery of a message that was removed from the store, and requeues its duplicates."""
         if (stored := self.taken.get(name)) is not None and stored.element == element:
             del self.taken[name]
+            self.failed.discard(name)
             for each in self._repeated.pop(name, ()):
                 heappush(self._next, each)
 

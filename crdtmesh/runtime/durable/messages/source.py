@@ -22,11 +22,12 @@ from crdtmesh.runtime.durable.messages.limits import SWEEP_NS, BacklogLimits, si
 from crdtmesh.runtime.durable.messages.order import GAP_RECHECK_NS, MessageOrder
 from crdtmesh.runtime.durable.messages.tasks import task_of
 from crdtmesh.runtime.durable.own_work import is_own
+from crdtmesh.runtime.durable.retry import is_transient
 from crdtmesh.runtime.durable.task import ScheduledCall, TaskList
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messages import CallFailure
 from crdtmesh.runtime.messaging.channels import Channels
-from crdtmesh.runtime.messaging.consumers import Balancer, Consumer, consumers_of
+from crdtmesh.runtime.messaging.consumers import REBALANCE_NS, Balancer, Consumer, consumers_of
 from crdtmesh.runtime.messaging.message_blocks import (
     Blocks,
     Group,
@@ -39,14 +40,16 @@ from crdtmesh.runtime.messaging.message_blocks import (
 )
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.state.durable_calls import CallKind, DurableCall, call_name
 from crdtmesh.runtime.work_counts import Lag
 from crdtmesh.runtime.workflow import Broadcast
 
 TAKEN_MAX: Final = 1_024
-"""The most messages of one consumer group that may be in flight or waiting for a retry.
+"""The most messages of one consumer group that may be in flight or pausing after a transient failure.
 
-If this many keep failing, the group's later messages wait.
+A transient failure, such as a missing host, would hit the later messages too. Messages that have failed an attempt do
+not count, because they would block the healthy messages for their whole backoff.
 """
 
 # An older node may store a message twice, under both names of a renamed action (`_remove_if_copy`). The copies share
@@ -81,6 +84,9 @@ class DurableMessages:
         self._current: dict[Group, Group] = {}
         self._merged: dict[Group, list[Backlog]] = {}
         self._balancers: dict[Group, Balancer] = {}
+        # The groups with several consumers that may have messages in flight, and when to check their balance.
+        self._shared: dict[Group, None] = {}
+        self._rebalance_ns = 0
         self._assigned: dict[EntryKey, Consumer] = {}
         self._copies: dict[tuple[ActorAddress, bytes], Stored] = {}
         # `_ready` has the consumer groups that the dispatcher should check now. `_gaps` has the groups that need
@@ -232,7 +238,11 @@ class DurableMessages:
         # safe.
         is_ordered = definition is None or group.action in definition.in_order
         room = (1 if is_ordered else TAKEN_MAX) - sum(len(backlog.taken) for backlog in backlogs)
+        if not is_ordered:
+            room += sum(len(backlog.failed) for backlog in backlogs)
         if room > 0 and (consumers := self._consumers(group)):
+            if len(consumers) > 1:
+                self._watch_balance(group)
             room = min(room, self._balancers.setdefault(group, Balancer()).offer(consumers, now_ns=self._kernel.now_ns))
         elif group in self._balancers:
             self._balancers[group].offer((), now_ns=self._kernel.now_ns)
@@ -253,6 +263,26 @@ class DurableMessages:
                 backlog.take()
                 tasks.append(task)
         return tasks
+
+    def _watch_balance(self, group: Group) -> None:
+        if not self._shared:
+            self._rebalance_ns = self._kernel.now_ns + REBALANCE_NS
+            self._kernel.timers.arm_by(TimedTask.REBALANCE, self._rebalance_ns)
+        self._shared[group] = None
+
+    def take_overloaded(self, now_ns: int) -> list[tuple[Group, Consumer]]:
+        """Returns the consumers whose prefetched messages should go to an idle consumer of their group."""
+        self._rebalance_ns = now_ns + REBALANCE_NS
+        self._shared = {group: None for group in self._shared if self._balancers.get(group)}
+        return [
+            (group, consumer)
+            for group in self._shared
+            for consumer in self._balancers[group].take_overloaded(self._consumers(group), now_ns=now_ns)
+        ]
+
+    def next_rebalance_ns(self) -> int | None:
+        """Returns when to call `take_overloaded` next, or None."""
+        return self._rebalance_ns if self._shared else None
 
     def _consumers(self, group: Group) -> list[Consumer]:
         return consumers_of(group, self._kernel.placement.node, self._hosts, self._remote_offers, self.linked)
@@ -293,6 +323,11 @@ class DurableMessages:
 
     def ended(self, task_list: TaskList, task: ScheduledCall, failure: CallFailure | None) -> None:
         """Records that a delivery has ended, so that the host that `started` chose may get another message."""
+        if failure is not None and not is_transient(failure):
+            block, name = block_of(task.key)
+            if (backlog := self._backlog_of(block)) is not None and name in backlog.taken:
+                backlog.failed.add(name)
+                self._ready[self._current[backlog.group]] = None
         if (consumer := self._assigned.pop(task.key, None)) is not None:
             group = Group(task_list.actor, task_list.action)
             has_answered = failure is None or failure.code is ErrorCode.HANDLER_ERROR

@@ -1,0 +1,90 @@
+"""Takes back prefetched tasks: durable calls and messages that were sent to a host and have not started.
+
+Only the host knows whether a handler has started, so the node asks, and the host *returns* a task by failing it with
+`no_host`. That failure is transient, and costs no attempt. A host or peer that ignores the request runs the task.
+
+Tasks are recalled when a node or a host stops, when their actor moves (`routing.lifecycle`), and when a consumer has a
+backlog while another consumer of its group is idle.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from crdtmesh.runtime.address import ActorAddress
+from crdtmesh.runtime.durable.messages.source import DurableMessages
+from crdtmesh.runtime.messages import RECALL
+from crdtmesh.runtime.messaging.consumers import Consumer
+from crdtmesh.runtime.messaging.message_blocks import Group
+from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.kernel import Kernel
+from crdtmesh.runtime.registry.phases import TurnPhase
+from crdtmesh.runtime.registry.records import Host, Turn
+from crdtmesh.runtime.turns.dispatch import Turns
+from crdtmesh.runtime.turns.replies import Replies
+
+_NUMBER_BYTES: Final = 8
+
+# Nothing depends on a peer's response, but a node that stops waits for all its requests.
+_TIMEOUT_MS: Final = 1_000
+
+
+class Recalls:
+    """Recalls tasks from the hosts of this node and of its peers."""
+
+    def __init__(
+        self, kernel: Kernel, replies: Replies, turns: Turns, workflows: WorkflowRunner, messages: DurableMessages
+    ) -> None:
+        self._kernel = kernel
+        self._replies = replies
+        self._turns = turns
+        self._workflows = workflows
+        self._messages = messages
+
+    def in_flight(self, host: Host | None = None) -> list[Turn]:
+        """Returns the unanswered tasks of this node, or of one host. Complexity: O(calls in flight)."""
+        tasks = [turn for turn in self._kernel.live.values() if turn.is_task and turn.caller is not None]
+        if host is None:
+            return tasks
+        return [turn for turn in tasks if turn.activation is not None and turn.activation.host is host]
+
+    def stop(self, host: Host | None = None) -> None:
+        """Starts no further task on this node, or on one host, and recalls those that have not started."""
+        if host is None:
+            self._kernel.takes_tasks = False
+        else:
+            host.takes_tasks = False
+        self._recall(self.in_flight(host))
+
+    def rebalance(self, *, now_ns: int) -> None:
+        """Recalls the messages of consumers that have a backlog while another consumer of their group is idle."""
+        for group, consumer in self._messages.take_overloaded(now_ns):
+            self._recall([turn for turn in self.in_flight() if _is_delivery(turn, group, consumer)])
+
+    def asked(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
+        """Executes a peer's `RECALL`. A peer can recall only its own tasks."""
+        assert turn.caller is not None
+        payload = turn.call[4]
+        for start in range(0, len(payload), _NUMBER_BYTES):
+            task = turn.caller.calls.get(int.from_bytes(payload[start : start + _NUMBER_BYTES], "big"))
+            if task is not None and task.is_task:
+                self._turns.recall(task)
+        self._replies.reply(turn, "", b"")
+
+    def _recall(self, tasks: Iterable[Turn]) -> None:
+        by_peer: dict[str, list[bytes]] = {}
+        for turn in tasks:
+            if turn.peer is None or turn.phase is not TurnPhase.DISPATCHED:
+                self._turns.recall(turn)
+            elif not turn.is_recalled:
+                turn.is_recalled = True
+                by_peer.setdefault(turn.peer.name, []).append(turn.number.to_bytes(_NUMBER_BYTES, "big"))
+        for peer, numbers in by_peer.items():
+            nobody, payload = ActorAddress("", peer), b"".join(numbers)
+            self._workflows.ask(peer, nobody, RECALL, "", payload, now_ns=self._kernel.now_ns, timeout_ms=_TIMEOUT_MS)
+
+
+def _is_delivery(turn: Turn, group: Group, consumer: Consumer) -> bool:
+    _, actor, action, _, _, _, extra = turn.call
+    if extra is None or Group(actor, action) != group:
+        return False
+    return all(extra.metadata.get(key) == text for key, text in consumer.metadata.items())
