@@ -42,14 +42,14 @@ class Grounds:
     notes: tuple[str, ...]
 
 
-def enclose(arguments: list[str]) -> None:
+def enclose(arguments: list[str], *, module: str = "tests.hosts") -> None:
     """Re-executes this program in new namespaces. Returns if that is not possible or has already happened."""
     if ENCLOSED in os.environ:
         return
     for way in _WAYS:
         if shutil.which(way[0]) and _succeeds(*way, "true"):
             environment = {**os.environ, ENCLOSED: "1"}
-            command = (*way, sys.executable, "-m", "tests.hosts", *arguments)
+            command = (*way, sys.executable, "-m", module, *arguments)
             sys.stdout.flush()
             os.execvpe(command[0], command, environment)
 

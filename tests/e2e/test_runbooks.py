@@ -1,0 +1,202 @@
+"""The commands of the runbooks work as they are printed, and a lockout holds under load."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import subprocess
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.identity.keys import read_keys
+from crdtmesh.sdk.client.client import Client
+from crdtmesh.trial.local_node import LocalNode
+from tests.e2e.cli import eventually
+from tests.e2e.conftest import Nodes, linked
+from tests.e2e.shop import NAMES, Shop, add, are_the_voters, has, items, warns
+from tests.e2e.watch import status
+from tests.interop.released import has_release, unpack
+
+PAGE = (Path(__file__).parents[2] / "docs/operations/runbooks.md").read_text()
+
+
+async def follow(shop: Shop, title: str, block: int = 0) -> None:
+    """Runs one block of commands from a section of the page."""
+    section = PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+    node, token = shop.office, ""
+    for line in re.findall(r"```\n(.*?)```", section, re.DOTALL)[block].splitlines():
+        match line.replace("TOKEN", token).split():
+            case ["#", "On", name]:
+                node = shop.all[NAMES.index(name.rstrip(":"))]
+            case ["systemctl", action, "crdtmesh"]:
+                if action != "start":
+                    await node.stop()
+                if action != "stop":
+                    await node.start()
+            case ["crdtmesh", *words]:
+                ran = await shop.run(node, *words)
+                assert 0 == ran.code, f"{line}: {ran.out}{ran.err}"
+                if words[0] == "invite":
+                    token = ran.out.split()[2]
+            case _:
+                home = shop.home(node)
+                variables = {"HOME": str(home), "PATH": os.environ["PATH"]}
+                await asyncio.to_thread(subprocess.run, ["bash", "-c", line], cwd=home, env=variables, check=True)
+
+
+@contextlib.asynccontextmanager
+async def load(levels: dict[LocalNode, str]) -> AsyncIterator[set[str]]:
+    """Writes at each node at its level, and yields the acknowledged items. A failed write fails the test."""
+    acknowledged: set[str] = set()
+    is_over = False
+
+    async def write(node: LocalNode, level: str) -> None:
+        async with Client(node.grpc, timeout=20.0) as client:
+            while not is_over:
+                item = f"{node.name} {time.monotonic()}"
+                operation = Operation("add", (item,))
+                await client.state.update("test", "orders", "ORSet", operation, write=level, without_value=True)
+                acknowledged.add(item)
+                await asyncio.sleep(0.005)
+
+    async with asyncio.TaskGroup() as writers:
+        for node, level in levels.items():
+            writers.create_task(write(node, level))
+        yield acknowledged
+        is_over = True
+
+
+def last_write_s(found: set[str], *writers: str) -> float:
+    return max((float(item.split()[1]) for item in found if item.startswith(writers)), default=0.0)
+
+
+def forget_revocations(shop: Shop, node: LocalNode) -> None:
+    """A thief would not let the stolen node obey its own ban."""
+    shop.identity(node).revocations.unlink(missing_ok=True)
+
+
+async def test_stolen_machine_is_locked_out_under_load_and_can_be_readmitted(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    office, till, stock = shop.all
+    await shop.start()
+    mistyped = await shop.run(office, "members", "revoke", "til")
+    assert "did you mean 'till'" in mistyped.err
+
+    async with load({office: "majority", stock: "majority", till: "local"}) as acknowledged:
+        await asyncio.sleep(0.3)
+        began_s = time.monotonic()
+        await follow(shop, "A stolen machine")
+        returned_s = time.monotonic()
+        await asyncio.sleep(1)
+
+    at_members = await items(office) | await items(stock)
+    read_s, changed_s = last_write_s(await items(till), "office", "stock"), last_write_s(at_members, "till")
+    print(f"the last write crossed {max(read_s, changed_s) - began_s:.2f} s after the command began")
+    assert 0 < read_s < returned_s
+    assert 0 < changed_s < returned_s
+    assert {item for item in acknowledged if not item.startswith("till")} <= at_members
+    assert await are_the_voters(office, stock)
+    new, old, same = (read_keys(shop.identity(node).gossip_keys) for node in shop.all)
+    assert new == same
+    assert {*new}.isdisjoint(old)
+
+    await follow(shop, "A stolen machine", block=1)
+    assert await eventually(lambda: are_the_voters(*shop.all), timeout_s=90)
+
+
+async def test_node_that_was_off_refuses_the_stolen_machine_once_it_has_met_a_member(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    office, till, stock = shop.all
+    await shop.start()
+    await asyncio.gather(stock.kill(), till.kill())
+    ran = await shop.run(office, "members", "revoke", "till")
+    assert 1 == ran.code
+    assert "lockout is incomplete" in ran.out
+    assert "stock has not confirmed" in ran.out
+
+    await office.kill()
+    await asyncio.gather(stock.start(), till.start())
+    assert await eventually(lambda: linked([stock, till]))
+    async with load({stock: "local", till: "local"}):
+        await office.start()
+        assert await add(office, "secret")
+        assert await eventually(lambda: has(stock, "secret"))
+        met_s = time.monotonic()
+        await follow(shop, "A stolen machine")
+    await asyncio.gather(*(node.kill() for node in shop.all))
+    forget_revocations(shop, till)
+    await asyncio.gather(stock.start(), till.start())
+
+    assert await eventually(lambda: warns(till, "is revoked"))
+    assert not await has(till, "secret")
+    assert last_write_s(await items(till), "stock") < met_s
+    assert last_write_s(await items(stock), "till") < met_s
+
+
+@pytest.mark.skipif(not has_release(), reason="the Git history lacks the earlier releases")
+async def test_node_of_the_previous_release_is_named_and_keeps_its_gossip_key(nodes: Nodes, tmp_path: Path) -> None:
+    shop = Shop(nodes)
+    office, _, stock = shop.all
+    variables = unpack(tmp_path / "release", "0872fb0a")
+    older = LocalNode("stock", nodes.folder, cluster=nodes.cluster, arguments=stock.arguments, environment=variables)
+    older.gossip = stock.gossip
+    nodes.started.append(older)
+    shop.all[2] = older
+    await shop.start()
+    ran = await shop.run(office, "members", "revoke", "till", "--format", "json")
+    assert 1 == ran.code
+    assert ["stock"] == json.loads(ran.out)["older"]
+    assert read_keys(shop.identity(office).gossip_keys) == read_keys(shop.identity(stock).gossip_keys)
+
+    await older.stop()
+    await stock.start()
+    assert await eventually(lambda: add(office, "upgraded", "to(2)"))
+    await follow(shop, "A stolen machine")
+
+
+async def test_stolen_ca_key_is_replaced(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    await shop.start()
+    await follow(shop, "A stolen machine with the CA's key")
+
+    assert await eventually(lambda: are_the_voters(shop.till, shop.stock))
+    assert await add(shop.till, "secret", "all")
+    assert not await has(shop.office, "secret")
+
+
+async def test_sole_survivor_gets_its_majority_back(nodes: Nodes) -> None:
+    shop = Shop(nodes, "expected_nodes = 3\n")
+    await shop.start()
+    await asyncio.gather(shop.till.kill(), shop.stock.kill())
+    await follow(shop, "Two of three machines are gone")
+
+    assert await eventually(lambda: add(shop.office, "alone", "majority"))
+
+
+async def test_expired_nodes_serve_and_rejoin_and_an_ageing_node_renews_itself(nodes: Nodes) -> None:
+    shop = Shop(nodes)
+    await shop.start()
+    for node, age_days in zip(shop.all, (400, 400, 300), strict=True):
+        await node.kill()
+        shop.certify(node, age_days=age_days)
+    await asyncio.gather(*(node.start() for node in shop.all))
+    assert await add(shop.till, "isolated")
+    assert await warns(shop.till, "crdtmesh invite till")
+    assert await eventually(lambda: warns(shop.stock, "can't be renewed automatically"))
+    assert "identity.needs_attention" in shop.stock.log_path.read_text()
+    assert not await has(shop.stock, "isolated")
+
+    await follow(shop, "An expired certificate")
+
+    async def is_renewed() -> bool:
+        return (await status(shop.stock)).security.certificate_ends_s > time.time() + 360 * 86_400
+
+    assert await eventually(lambda: has(shop.stock, "isolated"))
+    assert await eventually(is_renewed)
