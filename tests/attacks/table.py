@@ -25,6 +25,7 @@ FUZZ: Final = "tests/property/test_gossip_fuzz.py"
 CALLS: Final = "tests/unit/crdtmesh/runtime/test_calls.py"
 ACTIVATION: Final = "tests/unit/crdtmesh/runtime/registry/test_activation.py"
 LOGS: Final = "tests/unit/crdtmesh/observability/test_logs.py"
+TRUST: Final = "tests/attacks/test_trust.py"
 OWN: Final = "tests/attacks/test_attacks.py"
 
 
@@ -262,6 +263,40 @@ ROWS: Final = (
             f"{OWN}::test_actor_names_touch_no_file_and_are_returned_unchanged",
             "tests/unit/crdtmesh/identity/test_names.py::test_malformed_name_is_refused",
             "tests/contract/test_joining.py::test_invalid_name_is_refused",
+        ),
+    ),
+    Row(
+        attack="A certificate obtained by renewal",
+        guard="only a current member gets one, for the name, role and key with which it has authenticated",
+        tests=(
+            f"{TRUST}::test_signing_request_for_another_name_role_or_key_is_refused",
+            f"{TRUST}::test_removed_or_revoked_node_gets_no_certificate",
+            f"{TRUST}::test_outdated_certificate_starts_a_node_but_authenticates_nothing",
+        ),
+    ),
+    Row(
+        attack="A forged revocation or a replayed rotation order",
+        guard="records carry the CA's signature and a serial number; an order names its key",
+        tests=(
+            f"{TRUST}::test_record_without_a_valid_signature_is_refused",
+            f"{TRUST}::test_replayed_rotation_order_is_refused_after_a_restart",
+        ),
+    ),
+    Row(
+        attack="A revoked machine returns",
+        guard="its name is banned; records travel before state and before the new gossip key",
+        tests=(
+            f"{TRUST}::test_ban_covers_a_renewed_certificate_and_a_readmission_only_the_new_key",
+            f"{TRUST}::test_link_waits_until_the_records_are_merged",
+            f"{TRUST}::test_new_key_goes_only_to_a_trusted_node_that_has_stored_the_records",
+        ),
+    ),
+    Row(
+        attack="Credentials ruined by a wrong clock or a power cut",
+        guard="two clocks must agree on a renewal; each file is replaced atomically",
+        tests=(
+            f"{TRUST}::test_issuer_with_a_wrong_clock_replaces_no_certificate",
+            f"{TRUST}::test_power_cut_at_any_write_leaves_files_that_work",
         ),
     ),
     Row(

@@ -22,6 +22,7 @@ from crdtmesh.identity.files import write_secret
 from crdtmesh.identity.keys import encode_keys
 from crdtmesh.identity.names import Name
 from crdtmesh.identity.revocations import RevocationList
+from crdtmesh.identity.tickets import Ticket, sign_ticket
 from crdtmesh.identity.trust_messages import MESSAGE_SIZE_BYTES_MAX, TrustMessage
 from crdtmesh.links.greeting import PlainGreeter
 from crdtmesh.node.members.lockout import TrustGreeter
@@ -252,6 +253,35 @@ def test_ban_covers_a_renewed_certificate_and_a_readmission_only_the_new_key(sho
     replacement.security.install(ask_renewal(replacement, shop.office).certificate)
     assert not shop.office.is_banned(peer(replacement))
     assert shop.office.is_banned(stolen)
+
+
+def test_open_link_is_refused_once_its_certificate_is_revoked_or_has_expired(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    links = shop.office.security.links
+    own, other = links.channel(dials=True), shop.till.security.links.channel(dials=False)
+    other.receive(own.take_outgoing())
+    own.receive(other.take_outgoing())
+    assert links.certificate_refusal(own, dialled="till") is None
+
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "time", lambda: shop.till.security.validity.end_s)
+        assert "expired" in links.certificate_refusal(own, dialled="till")
+    shop.revoke_till()
+    assert "revoked" in links.certificate_refusal(own, dialled="till")
+
+
+async def test_rotation_ends_streams_that_were_opened_with_a_ticket_of_the_old_key(shop: Shop) -> None:
+    access = shop.office.security.access
+    text = sign_ticket(Ticket(("shop/*",), frozenset({"write"}), int(time.time()) + 60, "local"), OLD_KEY)
+    access.enter("documents", is_local=False, foreign="origin", authorization=f"Bearer {text}")
+    ended = []
+    with access.lasting(lambda: ended.append(True)):
+        access.recheck()
+        assert not ended
+        shop.revoke_till()
+
+    assert ended
 
 
 def test_running_node_restores_a_deleted_list(shop: Shop) -> None:

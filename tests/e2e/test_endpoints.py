@@ -67,10 +67,19 @@ class Guarded:
         return Ran(process.returncode, out.decode(), err.decode())
 
     async def http(
-        self, path: str, *, method: str = "GET", header: str = "", token: str = "", plain: bool = False
+        self,
+        path: str,
+        *,
+        method: str = "GET",
+        header: str = "",
+        token: str = "",
+        plain: bool = False,
+        certificate: Path | None = None,
     ) -> str:
         """Sends an HTTP request and returns the status line."""
         context = ssl.create_default_context(cafile=str(self.folder / "authority.pem"))
+        if certificate is not None:
+            context.load_cert_chain(certificate)
         port = int(self.node.http.rpartition(":")[2])
         reader, writer = await asyncio.open_connection(
             "127.0.0.1",
@@ -174,6 +183,26 @@ async def test_client_certificate_is_accepted_only_from_the_right_authority(guar
     assert 0 == (await guarded.client("status", certificate=alice)).code
     for certificate in (None, thief, guarded.folder / "nodes" / "a.pem"):
         assert 0 != (await guarded.client("status", "--timeout", "3", certificate=certificate)).code
+
+
+async def test_revoked_client_certificate_stays_refused_after_its_name_is_readmitted(guarded: Guarded) -> None:
+    await guarded.start("--api-auth", "certificate")
+    alice = ("alice", "--role", "operator")
+    current = Path((await guarded.admin("certs", "issue", *alice)).json()["certificate"])
+    stolen = await asyncio.to_thread(current.rename, guarded.folder / "stolen.pem")
+    revoke = ("members", "revoke", *alice, "--identity-dir", str(guarded.folder), "--format", "json")
+    assert (await crdtmesh(*revoke, endpoint=f"unix:{guarded.node.socket}")).json()["complete"]
+    assert " 401 " in await guarded.http("/metrics", certificate=stolen)
+
+    await guarded.admin("certs", "issue", *alice)
+
+    async def is_readmitted() -> bool:
+        return " 200 " in await guarded.http("/metrics", certificate=current)
+
+    assert await eventually(is_readmitted)
+    assert 0 == (await guarded.client("status", certificate=current)).code
+    assert "revoked" in (await guarded.client("status", certificate=stolen)).err
+    assert " 401 " in await guarded.http("/metrics", certificate=stolen)
 
 
 async def test_only_health_responds_without_a_required_client_certificate(guarded: Guarded) -> None:

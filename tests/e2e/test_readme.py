@@ -38,7 +38,7 @@ async def machines(tmp_path: Path) -> AsyncIterator[list[Machine]]:
     """Two machines with `home.py` and a running node each; the second one was invited."""
     print(f"logs in {tmp_path}")
     (python,) = _blocks("python")
-    _, first_up, second_up = (re.sub(r"192\.168\.1\.\d+", "127.0.0.1", line) for line in _commands("up"))
+    _, first_up, second_up = (line.replace("0.0.0.0", "127.0.0.1") for line in _commands("up"))
     here, there = (Machine.make(tmp_path / name, cluster=tmp_path.name) for name in ("kitchen", "hall"))
     running = []
     try:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from crdtmesh.node.views import majority_view, system_views, voter_gauges
+import pytest
+
+from crdtmesh.node.views import expected_nodes_warnings, majority_view, system_views, voter_gauges
 from crdtmesh.observability.metrics import VoterGauges
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus
@@ -47,3 +49,15 @@ def test_of_two_voters_none_may_be_away() -> None:
 def test_status_names_no_list_while_nobody_votes() -> None:
     assert MajorityStatus() == majority_view(Mesh("a")["a"].replica, {"a"})
     assert 0 == voter_gauges(Mesh("a")["a"].replica, {"a"}).spare, "no alert for a negative value must fire"
+
+
+@pytest.mark.parametrize(
+    ("voters", "missing", "expected", "is_named"),
+    [("a", "", 3, True), ("abc", "c", 5, True), ("ab", "", 3, False), ("abc", "bc", 3, False), ("a", "", 0, False)],
+)
+def test_expected_nodes_is_named_only_if_it_is_what_blocks_a_majority(
+    voters: str, missing: str, expected: int, is_named: bool
+) -> None:
+    majority = MajorityStatus(voters=list(voters), missing=list(missing), expected_nodes=expected)
+
+    assert is_named == any("expected_nodes" in warning for warning in expected_nodes_warnings(majority))

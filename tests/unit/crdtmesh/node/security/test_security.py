@@ -420,3 +420,16 @@ async def test_endpoints_keep_their_certificate_until_a_valid_one_replaces_it(ma
         assert {fingerprint(own.read_bytes())} == await presented()
     finally:
         await server.stop(None)
+
+
+def test_expiry_of_tokens_and_of_the_authority_is_reported_ahead(machine: Machine) -> None:
+    machine.whole()
+    machine.run("tokens issue scanner --role client --days 20")
+    machine.run("tokens issue till --role client")
+    node = machine.node()
+
+    (warning,) = node.warnings()
+    assert "scanner" in warning
+    assert "till" not in warning
+    *_, last = node._credential_warnings(time.time() + 3_570 * 86_400)
+    assert "the authority's certificate ends" in last
