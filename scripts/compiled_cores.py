@@ -57,6 +57,7 @@ EXCLUDED: Final = (
         "errors.py",
         "operations.py",
         "crdts/state.py",
+        "counters/totals.py",  # a compiled subclass of dict cannot have slots
         "crdts/yjs_merging.py",
         "watches.py",
         "differences.py",

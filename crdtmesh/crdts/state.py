@@ -35,7 +35,7 @@ class State(Generic[S]):
         clock: for types with stamps; defaults to a new clock with this replica id.
     """
 
-    __slots__ = ("_clock", "_context", "_has_joined", "_mutation", "_store", "data_type", "table")
+    __slots__ = ("_clock", "_context", "_has_joined", "_mutation", "_store", "_store_type", "data_type", "table")
     __hash__ = None  # type: ignore[assignment]  # it is mutable
 
     def __init__(
@@ -45,6 +45,7 @@ class State(Generic[S]):
         self.table: Final = table
         self._clock = HybridClock(replica_id) if clock is None else clock
         self._store = data_type.bottom()
+        self._store_type: type = type(self._store)
         self._context = CausalContext(table)
         self._mutation = LocalMutation(table, table.intern(replica_id), last_n=0, clock=self._clock, now_ms=0)
         # Set after a join. The joined delta may contain dots of this replica id, for example if it is a saved copy of
@@ -139,7 +140,7 @@ class State(Generic[S]):
         _require_whole(now_ms)
         delta = other._as_delta() if isinstance(other, State) else other
         is_other = isinstance(other, State) and other.data_type is not self.data_type
-        if is_other or not isinstance(delta, Delta) or type(delta.store) is not type(self._store):
+        if is_other or not isinstance(delta, Delta) or not isinstance(delta.store, self._store_type):
             raise DataTypeMismatch(
                 f"expected a state or delta of {self.data_type.name}, got {shorten(other)}; join_encoded takes bytes"
             )

@@ -54,8 +54,20 @@ class Delta(NamedTuple, Generic[S]):
     context: CausalContext
 
 
+class Predecessors(NamedTuple):
+    """Ended runs whose counter totals a replica may add to its own, by replica id and as interned in its table.
+
+    The replica must have their final totals, and no other replica may fold them.
+    """
+
+    ids: frozenset[bytes]
+    replicas: frozenset[int]
+
+
 class Mutation(Protocol):
     """Supplies dots and timestamps to `DataType.mutate`. It is provided by the holder of the state, such as a shard.
+
+    If it also has an attribute `predecessors` that is not None, counters fold the totals of those `Predecessors`.
 
     Attributes:
         table: the replica table that the holder's dots refer to.

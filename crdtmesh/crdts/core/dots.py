@@ -6,10 +6,11 @@ small integer that is valid only within one `ReplicaTable`. Data that leaves the
 and anything that must be equal on all nodes (encodings, tie-breaks) is ordered by the bytes of the replica id.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import count
 from typing import Final, TypeAlias
 
+from crdtmesh.crdts.core.bases import Differences
 from crdtmesh.crdts.errors import ReplicaTableFull
 
 Dot: TypeAlias = int
@@ -24,11 +25,11 @@ N_MAX: Final = (1 << DOT_BITS) - 1
 REPLICA_ID_BYTES: Final = 16
 """Length of a replica id: 128 random bits, drawn at each start of a node."""
 
-REPLICA_CAPACITY_MAX: Final = (1 << 16) - 1
+REPLICA_CAPACITY_MAX: Final = (1 << 20) - 1
 """Maximum number of replica ids in one table.
 
-With 44 + 16 bits, every dot fits in two 30-bit digits of a CPython int. Old replica ids are retired long before 65,535
-node starts, and a full table takes at most 8 MB.
+With 44 + 20 bits, every dot fits in the 64 bits that a base stores (`bases`). A hundred nodes that start and write
+every day reach the limit after 28 years.
 """
 
 
@@ -60,9 +61,13 @@ class ReplicaTable:
 
     Each shard has one table. The table only grows, and an interned replica never changes its integer. Integer 0 is
     never assigned, because it is reserved for the markers of retired replicas.
+
+    Attributes:
+        resolve_base: returns the dots of a base that an encoded context names; None if there are no bases.
+        names_bases: whether an encoded context names its base. Otherwise it lists all dots, as version 0.2.0 expects.
     """
 
-    __slots__ = ("_fresh", "_ids", "_numbers", "capacity")
+    __slots__ = ("_fresh", "_ids", "_numbers", "capacity", "names_bases", "resolve_base")
 
     def __init__(self, capacity: int = REPLICA_CAPACITY_MAX) -> None:
         if not 1 <= capacity <= REPLICA_CAPACITY_MAX:
@@ -71,6 +76,17 @@ class ReplicaTable:
         self._ids: dict[int, bytes] = {0: bytes(REPLICA_ID_BYTES)}
         self._numbers: dict[bytes, int] = {}
         self._fresh = count(1)
+        self.resolve_base: Callable[[bytes], Differences] | None = None
+        self.names_bases = False
+
+    def scratch_copy(self) -> "ReplicaTable":
+        """Returns a table with the same ids and bases, against which untrusted input can be decoded on trial."""
+        table = ReplicaTable(self.capacity)
+        table._numbers = self._numbers.copy()
+        table._ids = self._ids.copy()
+        table._fresh = count(max(table._ids) + 1)
+        table.resolve_base = self.resolve_base
+        return table
 
     def __len__(self) -> int:
         return len(self._numbers)
@@ -94,7 +110,9 @@ class ReplicaTable:
         if len(replica_id) != REPLICA_ID_BYTES:
             raise ValueError(f"a replica id has {REPLICA_ID_BYTES} bytes, got {len(replica_id)}")
         if len(self._numbers) >= self.capacity:
-            raise ReplicaTableFull(f"replica table holds capacity={self.capacity} replica ids; retire old ones")
+            raise ReplicaTableFull(
+                f"replica table holds capacity={self.capacity} replica ids; move the data to a new system"
+            )
         # This must be thread-safe, because a large update is computed in a worker thread, which may find new replica
         # ids inside a `UWMap`. Each step below is atomic, so two ids never get the same number, and a number is
         # published in `_numbers` only after it is in `_ids`.

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from crdtmesh.crdts.core.base import Predecessors
 from crdtmesh.crdts.core.clock import HybridClock, Stamp
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, ReplicaTable
 
@@ -20,7 +21,7 @@ class LocalMutation:
         keeps_deleted: see `Mutation`.
     """
 
-    __slots__ = ("_clock", "keeps_deleted", "last_n", "now_ms", "replica", "table")
+    __slots__ = ("_clock", "keeps_deleted", "last_n", "now_ms", "predecessors", "replica", "table")
 
     def __init__(
         self,
@@ -38,6 +39,7 @@ class LocalMutation:
         self._clock = clock
         self.now_ms = now_ms
         self.keeps_deleted: Final = keeps_deleted
+        self.predecessors: Predecessors | None = None
 
     def next_dot(self) -> Dot:
         """Allocates the next dot.

@@ -7,10 +7,11 @@ from operator import lt
 from typing import Any, Final
 
 from crdtmesh.crdts.core import values
+from crdtmesh.crdts.core.bases import UnknownBase
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
 from crdtmesh.crdts.core.scalars import HEADER_SIZES, Scalar, unpack_message
-from crdtmesh.crdts.core.writer import FORMAT, ONE_DOT
+from crdtmesh.crdts.core.writer import FORMAT, NAMED_BASE, ONE_DOT, WHOLE_BASE
 from crdtmesh.crdts.errors import CodecError, ReplicaTableFull, shorten
 
 MESSAGE_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024 + 64 * 1024
@@ -159,6 +160,21 @@ class Reader:
             self._rank_starts = ()
         intervals.sort()
         return CausalContext.of_bounds(self.table, list(chain.from_iterable(intervals)))
+
+    def shard_context(self) -> CausalContext:
+        """Reads a context that `Writer.shard_context` wrote. Raises `UnknownBase` if the table lacks its base."""
+        if self._at >= len(self._items) or self._items[self._at] not in (NAMED_BASE, WHOLE_BASE):
+            return self.context()
+        has_holes = self.integer(NAMED_BASE, least=WHOLE_BASE) == NAMED_BASE
+        name = self.binary()
+        resolve = self.table.resolve_base
+        if resolve is None:
+            raise UnknownBase(f"base {name[:16].hex()} is not known here")
+        context = CausalContext.of_differences(self.table, resolve(name))
+        if has_holes:
+            context = context.difference(self.context())
+        context.update(self.context())
+        return context
 
     def _context_of_one(self) -> CausalContext:
         at, items = self._at, self._items

@@ -104,12 +104,18 @@ def absorb_dot_fun(
     known = context.bounds
     for dot, payload in delta.items():
         ours = store.get(dot)
-        if not bisect_right(known, dot) & 1 if ours is None else ours < payload:
+        if ours is None:
+            is_new = not bisect_right(known, dot) & 1 if context.base is None else dot not in context
+        else:
+            is_new = ours < payload
+        if is_new:
             store[dot] = payload
             changed = True
     covered = delta_context.bounds
     for dot in list(store) if len(store) <= _SCANNED_UP_TO else dots_in_context(store, delta_context):
-        if dot not in delta and bisect_right(covered, dot) & 1:
+        if dot not in delta and (
+            bisect_right(covered, dot) & 1 if delta_context.base is None else dot in delta_context
+        ):
             del store[dot]
             changed = True
     return changed
@@ -119,6 +125,8 @@ def are_unseen(context: CausalContext, dots: Collection[Dot]) -> bool:
     """Returns True if a quick range check shows that the context contains none of these dots."""
     if not dots:
         return True
+    if context.base is not None:
+        return not context.among([min(dots), max(dots) + 1])
     bounds = context.bounds
     at = bisect_right(bounds, min(dots))
     return not at & 1 and (at == len(bounds) or bounds[at] > max(dots))
@@ -128,6 +136,8 @@ def dots_in_context(store: Mapping[Dot, object], context: CausalContext) -> list
     """The dots of a mapping that are in a context, by walking the smaller of the two."""
     if _SCANNED_UP_TO < len(store) >= len(context):
         return [dot for dot in context if dot in store]
+    if context.base is not None:
+        return [dot for dot in store if dot in context]
     bounds = context.bounds
     return [dot for dot in store if bisect_right(bounds, dot) & 1]
 
@@ -283,7 +293,7 @@ class KeyedDots:
             require_same_table(context, delta_context)
         keys, index = self.keys, self._index
         known, covered = context.bounds, delta_context.bounds
-        count = len(covered)
+        count = len(covered) if delta_context.base is None else 0  # the fast paths need all dots in `covered`
         if count == 4 and index is not None and not delta.keys:
             # Fast path for removing an element that has one dot. The context holds that dot and the removal's own dot.
             dot = covered[0]
@@ -308,7 +318,7 @@ class KeyedDots:
             ours = keys.get(key)
             if (
                 type(theirs) is int
-                and not bisect_right(known, theirs) & 1
+                and (not bisect_right(known, theirs) & 1 if context.base is None else theirs not in context)
                 and (ours is None or (type(ours) is int and ours != theirs and bisect_right(covered, ours) & 1))
             ):  # the most common case: an add of a new element, or an add that supersedes the element's only dot
                 keys[key] = theirs
@@ -373,7 +383,7 @@ class KeyedDots:
             every = ((dot, key) for key, dots in self.keys.items() for dot in dots_of(dots))
             found = [(dot, key) for dot, key in every if dot in delta_context]
         else:
-            found = self._look_up(delta_context.bounds)
+            found = self._look_up(delta_context.flat())
         keys, index = self.keys, self._index
         touched: list[bytes] = []
         for dot, key in found:

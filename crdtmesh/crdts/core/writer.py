@@ -15,6 +15,12 @@ FORMAT: Final = 2
 ONE_DOT: Final = -1
 """Written instead of a context's number of replicas if the context is a single dot."""
 
+NAMED_BASE: Final = -2
+"""Starts a context that is written as the name of a base, the dots of the base that it lacks, and its other dots."""
+
+WHOLE_BASE: Final = -3
+"""Like `NAMED_BASE`, for the usual context that lacks no dot of its base."""
+
 _SMALL: Final = tuple(pack_scalar(n) for n in range(128))
 """Pre-packed small integers. Most counts and ranks are small, and a lookup is five times faster than packing."""
 
@@ -88,6 +94,8 @@ class Writer:
 
     def context(self, context: CausalContext) -> None:
         """Write a context. The dots written from here on must be in it, until the next context."""
+        if context.base is not None:
+            context = CausalContext.of_bounds(self._table, context.flat())
         bounds = self._bounds = context.bounds
         if len(bounds) == 2 and bounds[1] - bounds[0] == 1:
             dot = bounds[0]
@@ -108,6 +116,17 @@ class Writer:
             self.integers((1, *self._intervals(bounds, 0)))
         else:
             self._context_of_replicas(context)
+
+    def shard_context(self, context: CausalContext) -> None:
+        """Writes a context that no store follows. If it has a base, only the differences from that are listed."""
+        if context.base is None or not self._table.names_bases:
+            self.context(context)
+            return
+        self.integer(NAMED_BASE if context.holes else WHOLE_BASE)
+        self.binary(context.base.name)
+        if context.holes:
+            self.context(CausalContext.of_bounds(self._table, context.holes))
+        self.context(CausalContext.of_bounds(self._table, context.bounds))
 
     def _context_of_replicas(self, context: CausalContext) -> None:
         replicas = sorted(context.replicas(), key=self._table.id_of)

@@ -31,42 +31,39 @@ There is no reset, because removing one replica's totals would take away rights 
 key has that effect on concurrent operations: they survive with their replica's full earlier totals, and rights that
 came from removed totals become debts that the holder must repay first. Remove the key only if nobody uses the counter.
 A removal leaves only the dots in the context. Size: one entry for each replica id that ever updated the counter, with
-one pair for each receiver.
+one pair for each receiver, until later runs fold them (`bounded_folding`).
 
 For a bound other than zero, the application adds an offset. Source: Balegas et al., SRDS 2015, "Extending eventually
 consistent cloud databases for enforcing numeric invariants".
 """
 
-import hashlib
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import ClassVar, Final
 
-from crdtmesh.crdts.core.base import Delta, Mutation
+from crdtmesh.crdts.core.base import Delta, Mutation, Predecessors, Touched
 from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
-from crdtmesh.crdts.core.dot_funs import DotFunType, own_dots, slots, written
+from crdtmesh.crdts.core.context import CausalContext
+from crdtmesh.crdts.core.dot_funs import DotFunType, slots, written
 from crdtmesh.crdts.core.dots import DOT_BITS, REPLICA_ID_BYTES, Dot
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.core.stores import read_dot_fun
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.counters.bounded_folding import fold_rows
+from crdtmesh.crdts.counters.bounded_rows import (
+    RECEIVERS_MAX,
+    SUM_MAX,
+    Claims,
+    Sums,
+    Transfers,
+    balances,
+    claim_on,
+    has_same_claims,
+)
+from crdtmesh.crdts.counters.folding import absorb_totals, dots_of_replica, foldable, indexed
+from crdtmesh.crdts.counters.totals import Totals
 from crdtmesh.crdts.errors import CodecError, InsufficientRights, InvalidOperation, SoldOut, shorten
 
-Transfers = tuple[tuple[bytes, int], ...]
-Sums = tuple[bytes, int, int, Transfers]
-"""One replica's totals: (replica id, created, spent, transfers). Each total only grows."""
-
 BoundedStore = dict[Dot, Sums]
-
-SUM_MAX: Final = (1 << 47) - 1
-"""Maximum total of one replica.
-
-The totals of all 65,535 replicas of a table then add up to less than 2**63, so the counter's value fits in 64 bits.
-"""
-
-RECEIVERS_MAX: Final = 1_024
-"""Maximum number of receivers of one replica's transfers.
-
-At 25 bytes each, a replica's totals stay under 26 KiB, a tenth of a frame. A replica id lasts for one run of a node, so
-transfers to a thousand receivers indicate a runaway loop.
-"""
 
 
 class BoundedCounter(DotFunType[Sums]):
@@ -147,46 +144,54 @@ class BoundedCounter(DotFunType[Sums]):
         own_id = mutation.table.id_of(mutation.replica)
         other = _other(operation, own_id) if operation.name in {"transfer", "reclaim"} else b""
         amount = self._rank(store, own_id, other) if operation.name == "reclaim" else _amount(operation)
-        if amount == 0:
+        is_claim = operation.name == "reclaim"
+        if amount == 0 and not is_claim:
             return None
-        own = own_dots(store, mutation.replica)
+        own = dots_of_replica(store, mutation.replica)
         _, created, spent, transfers = store[max(own)] if own else (own_id, 0, 0, ())
         if operation.name == "increment":
             created += amount
-        elif operation.name == "reclaim":
-            transfers = _with(transfers, _claim_on(other), amount)
+        elif is_claim:
+            transfers = _with(transfers, claim_on(other), amount) if amount else transfers
         else:
             self._require_rights(store, own_id, operation, amount)
             if other:
                 transfers = _with(transfers, other, dict(transfers).get(other, 0) + amount)
             else:
                 spent += amount
+        predecessors: Predecessors | None = getattr(mutation, "predecessors", None)
+        ended: list[Dot] = []
+        if predecessors is not None:
+            row, ended = _folded(store, (own_id, created, spent, transfers), predecessors, is_new=is_claim)
+            _, created, spent, transfers = row
+        if amount == 0 and not ended:  # a repeated claim only folds
+            return None
         if max(created, spent, *(each for _, each in transfers)) > SUM_MAX or len(transfers) > RECEIVERS_MAX:
             raise InvalidOperation(
                 f"the sums of one replica must stay below 2**47 and its receivers within {RECEIVERS_MAX}; "
                 f"{operation.name} on another node, or after a restart"
             )
-        return written(mutation, (own_id, created, spent, transfers), own)
+        return written(mutation, (own_id, created, spent, transfers), own + ended)
 
     def _rank(self, store: BoundedStore, own_id: bytes, gone: bytes) -> int:
         """Returns a rank that makes a new claim win over all known claims, or 0 if this replica is already the heir."""
-        claims = _Claims(slots(store).values())
+        claims = Claims(slots(store).values())
         if claims.holder(gone) == own_id:
             return 0
         _require_present(claims, own_id)
         held = self.rights(store).get(gone, 0)
-        if held <= 0:
+        if held == 0:
             raise InvalidOperation(
                 f"{self.name}.reclaim expected a replica that holds rights, {gone.hex()} holds {held}; value lists them"
             )
         return claims.rank(gone) + 1
 
     def _require_rights(self, store: BoundedStore, own_id: bytes, operation: Operation, amount: int) -> None:
+        if self.held(store, own_id) >= amount:
+            return
         rights = self.rights(store)
         own = rights.pop(own_id, 0)
-        if own >= amount:
-            return
-        _require_present(_Claims(slots(store).values()), own_id)
+        _require_present(Claims(slots(store).values()), own_id)
         if (count := own + sum(rights.values())) < amount:
             raise SoldOut(
                 f"{self.name}.{operation.name} of {amount} exceeds the count of {max(0, count)}; increment first"
@@ -209,17 +214,23 @@ class BoundedCounter(DotFunType[Sums]):
         to spend rights that were reclaimed.
         """
         rows = slots(store).values()
-        claims = _Claims(rows)
-        rights: dict[bytes, int] = {}
-        for replica_id, created, spent, transfers in rows:
-            giver = claims.holder(replica_id)
-            rights[giver] = rights.get(giver, 0) + created - spent
-            for receiver, given in transfers:
-                if not claims.is_claim(receiver):
-                    rights[giver] -= given
-                    heir = claims.holder(receiver)
-                    rights[heir] = rights.get(heir, 0) + given
-        return dict(sorted(rights.items()))
+        claims = _summary(store)[0] if type(store) is Totals else Claims(rows)
+        return dict(sorted(balances(rows, claims).items()))
+
+    def holder(self, store: BoundedStore, replica_id: bytes) -> bytes:
+        """Returns the replica that has reclaimed the rights of this replica, or else that replica itself."""
+        return Claims(slots(store).values()).holder(replica_id)
+
+    def held(self, store: BoundedStore, replica_id: bytes) -> int:
+        """Returns the rights of one replica. Unlike `rights`, it does not visit all rows of a large store."""
+        if type(store) is not Totals:
+            rows = slots(store).values()
+            return balances(rows, Claims(rows)).get(replica_id, 0)
+        claims, rights = _summary(store)
+        held = rights.get(replica_id, 0)
+        for before, after in store.changes():
+            held += balances([after], claims).get(replica_id, 0) - balances([before], claims).get(replica_id, 0)
+        return held
 
     def value(self, store: BoundedStore) -> dict[str, PlainValue]:
         """Returns the count and the rights of each replica."""
@@ -228,6 +239,16 @@ class BoundedCounter(DotFunType[Sums]):
             "rights": {replica_id.hex(): held for replica_id, held in rights.items() if held},
             "value": max(0, sum(rights.values())),
         }
+
+    def absorb(
+        self, store: BoundedStore, context: CausalContext, delta: Delta[BoundedStore]
+    ) -> tuple[BoundedStore, Touched]:
+        """Joins a delta in place, in O(dots in the delta)."""
+        return absorb_totals(store, context, delta)
+
+    def decode(self, reader: Reader) -> BoundedStore:
+        """Reads a store that `encode` wrote."""
+        return indexed(read_dot_fun(reader, lambda dot: self._read_payload(reader, dot)))
 
     def _write_payload(self, writer: Writer, payload: Sums) -> None:
         _, created, spent, transfers = payload  # the replica id is that of the dot
@@ -252,65 +273,39 @@ class BoundedCounter(DotFunType[Sums]):
         return replica_id, created, spent, transfers
 
 
-class _Claims:
-    """The heirs of reclaimed replicas, according to the rows of a store.
+def _summary(store: Totals) -> tuple[Claims, dict[bytes, int]]:
+    """Returns the current claims of a store with many rows, and the rights as of its snapshot."""
+    snapshot = store.snapshot()
+    if snapshot.summary is None:
+        claims = Claims(snapshot.payloads.values())
+        snapshot.summary = claims, balances(snapshot.payloads.values(), claims)
+    claims, rights = snapshot.summary
+    if all(has_same_claims(before, after, claims) for before, after in store.changes()):
+        return claims, rights
+    store.drop_snapshot()
+    return _summary(store)
 
-    Complexity: O(transfers) to build. It is rebuilt for each operation.
+
+def _folded(store: BoundedStore, own: Sums, predecessors: Predecessors, *, is_new: bool) -> tuple[Sums, list[Dot]]:
+    """Returns a replica's row after folding, and the dots of the other rows that it includes.
+
+    `is_new` says that the row has a new claim, which may permit further folding.
     """
-
-    __slots__ = ("_claimed", "_heirs", "_ranks")
-
-    def __init__(self, rows: Collection[Sums]) -> None:
-        receivers = {receiver for row in rows for receiver, _ in row[3]}
-        # Most counters have no transfers, and then no claims.
-        named = sorted(receivers.union([row[0] for row in rows])) if receivers else []
-        self._claimed = {claim: gone for gone in named for claim in (_claim_on(gone),) if claim in receivers}
-        self._ranks: dict[bytes, tuple[int, bytes]] = {}
-        for claimant, _, _, transfers in rows if self._claimed else ():
-            for receiver, rank in transfers:
-                if receiver in self._claimed:
-                    gone = self._claimed[receiver]
-                    self._ranks[gone] = max(self._ranks.get(gone, (0, b"")), (rank, claimant))
-        self._heirs = {gone: heir for gone, (_, heir) in self._ranks.items()}
-        for gone in self._claimed.values():
-            self._shorten(gone)
-
-    def _shorten(self, gone: bytes) -> None:
-        """Points every replica in the chain of heirs from `gone` at the last heir (path compression)."""
-        line = {gone: None}
-        last = gone
-        while (heir := self._heirs.get(last)) is not None and heir not in line:
-            line[heir] = None
-            last = heir
-        if heir is not None:
-            # The replicas reclaimed each other's rights in a cycle. The smallest id in the cycle gets all rights, so
-            # the result does not depend on where the chain started.
-            circle = list(line)
-            last = min(circle[circle.index(heir) :])
-            del self._heirs[last]
-        for each in line:
-            if each != last:
-                self._heirs[each] = last
-
-    def is_claim(self, receiver: bytes) -> bool:
-        """Returns whether a transfer's receiver is the pseudo id of a claim instead of a real replica."""
-        return receiver in self._claimed
-
-    def holder(self, replica_id: bytes) -> bytes:
-        """Returns the replica that may spend this replica's rights: its heir if it has one, otherwise itself."""
-        return self._heirs.get(replica_id, replica_id)
-
-    def rank(self, gone: bytes) -> int:
-        """The greatest rank of the claims on a replica; 0 without any."""
-        return self._ranks.get(gone, (0, b""))[0]
+    snapshot = None
+    if type(store) is Totals:
+        _summary(store)  # renews the snapshot if claims or receivers have changed
+        snapshot = store.snapshot()
+        if snapshot.folded_for is predecessors and not is_new:
+            return own, []
+    elif not own[3] and not (predecessors.replicas and foldable(store, predecessors)):
+        return own, []
+    row, runs = fold_rows(own, [each for each in slots(store).values() if each[0] != own[0]], predecessors.ids)
+    if snapshot is not None and row == own and not runs:
+        snapshot.folded_for = predecessors
+    return row, [dot for dot, each in store.items() if each[0] in runs]
 
 
-def _claim_on(gone: bytes) -> bytes:
-    """Returns the pseudo id that encodes a claim on `gone`. The amount transferred to it is the claim's rank."""
-    return hashlib.blake2b(gone, digest_size=REPLICA_ID_BYTES, person=b"reclaim").digest()
-
-
-def _require_present(claims: _Claims, own_id: bytes) -> None:
+def _require_present(claims: Claims, own_id: bytes) -> None:
     holder = claims.holder(own_id)
     if holder != own_id:
         raise InsufficientRights(

@@ -10,7 +10,7 @@ Conflicts: an update that is concurrent with a reset survives *together with its
 replicas that B observed are removed.
 
 A removal leaves only the dots in the context. Size: one pair for each replica id that updated the counter since the
-last reset.
+last reset, until a later run of its node folds it (`folding`).
 
 Source: Almeida, Shoker, Baquero 2018; `reset` follows the causal counters of AntidoteDB.
 """
@@ -18,14 +18,17 @@ Source: Almeida, Shoker, Baquero 2018; `reset` follows the causal counters of An
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from crdtmesh.crdts.core.base import WHOLE, Delta, Mutation, Touched
+from crdtmesh.crdts.core.base import Delta, Mutation, Predecessors, Touched
 from crdtmesh.crdts.core.clock import Stamp
 from crdtmesh.crdts.core.codec import AMOUNT_MAX, Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext, require_same_table
+from crdtmesh.crdts.core.dot_funs import slots
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot
 from crdtmesh.crdts.core.operations import Operation, require_operation
-from crdtmesh.crdts.core.stores import absorb_dot_fun, join_dot_funs, read_dot_fun
+from crdtmesh.crdts.core.stores import join_dot_funs, read_dot_fun
 from crdtmesh.crdts.core.values import PlainValue
+from crdtmesh.crdts.counters.folding import absorb_totals, dots_of_replica, foldable, indexed
+from crdtmesh.crdts.counters.totals import Totals
 from crdtmesh.crdts.errors import CodecError, InvalidOperation, shorten
 
 CounterStore = dict[Dot, tuple[int, int]]
@@ -47,7 +50,7 @@ class PNCounter:
     - `reset()`: removes the counts that it has seen
 
     Reads as an integer, the sum over all replicas. Updates never conflict. An update concurrent with a `reset` survives
-    with its replica's whole earlier count, as drawn; if only the concurrent update should survive, use `ExactCounter`.
+    with its node's whole earlier count, as drawn; if only the concurrent update should survive, use `ExactCounter`.
     There is no lower bound: concurrent decrements may take it below zero. To prevent that, use `BoundedCounter`. A
     negative amount or a float is refused. Each replica's total increments and total decrements must stay below 2^63.
     Removing the key does what `reset` does.
@@ -91,7 +94,7 @@ class PNCounter:
         self, store: CounterStore, context: CausalContext, delta: Delta[CounterStore]
     ) -> tuple[CounterStore, Touched]:
         """Joins a delta in place, in O(min(replicas in the store, dots in the delta))."""
-        return store, WHOLE if absorb_dot_fun(store, context, delta.store, delta.context) else ()
+        return absorb_totals(store, context, delta)
 
     def mutate(self, store: CounterStore, operation: Operation, mutation: Mutation) -> Delta[CounterStore] | None:
         """The delta of an operation. An amount of 0 and the reset of an untouched counter have no effect."""
@@ -103,16 +106,23 @@ class PNCounter:
         amount = _amount(operation)
         if amount == 0:
             return None
-        own = [dot for dot in store if dot >> DOT_BITS == mutation.replica]
+        own = dots_of_replica(store, mutation.replica)
         added, subtracted = store[max(own)] if own else (0, 0)
         if operation.name == "increment":
             added += amount
         else:
             subtracted += amount
-        if max(added, subtracted) > AMOUNT_MAX:
+        if added > AMOUNT_MAX or subtracted > AMOUNT_MAX:
             raise InvalidOperation(
                 f"the amounts of one replica must stay below 2**63; reset the counter, then {operation.name}"
             )
+        predecessors: Predecessors | None = getattr(mutation, "predecessors", None)
+        if predecessors is not None and predecessors.replicas and (ended := foldable(store, predecessors)):
+            pairs = slots(ended).values()
+            folded = added + sum([up for up, _ in pairs]), subtracted + sum([down for _, down in pairs])
+            if max(folded) <= AMOUNT_MAX // 2:  # folding must not bring a replica near its limit
+                added, subtracted = folded
+                own += ended
         dot = mutation.next_dot()
         return Delta({dot: (added, subtracted)}, CausalContext.of_write(mutation.table, dot, own))
 
@@ -129,6 +139,14 @@ class PNCounter:
         if len(store) == 1:
             [(added, subtracted)] = store.values()
             return added - subtracted
+        if type(store) is Totals:
+            snapshot = store.snapshot()
+            if snapshot.summary is None:
+                snapshot.summary = sum([up - down for up, down in snapshot.payloads.values()])
+            count: int = snapshot.summary
+            for (up_before, down_before), (up, down) in store.changes():
+                count += up - up_before - (down - down_before)
+            return count
         newest: dict[int, Dot] = {}
         for dot in store:
             replica = dot >> DOT_BITS
@@ -157,7 +175,7 @@ class PNCounter:
                 raise CodecError("expected a counter entry that counts something, got zeros")
             return pair
 
-        return read_dot_fun(reader, read_pair)
+        return indexed(read_dot_fun(reader, read_pair))
 
 
 def _amount(operation: Operation) -> int:

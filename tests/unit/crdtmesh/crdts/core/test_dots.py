@@ -18,7 +18,7 @@ def test_dot_gives_back_its_parts() -> None:
     assert dot < 1 << 60
 
 
-@pytest.mark.parametrize(("replica", "n"), [(1, 0), (1, -1), (1, N_MAX + 1), (0, 1), (65_536, 1)])
+@pytest.mark.parametrize(("replica", "n"), [(1, 0), (1, -1), (1, N_MAX + 1), (0, 1), (1 << 20, 1)])
 def test_dot_out_of_range_is_refused(replica: int, n: int) -> None:
     with pytest.raises(ValueError, match="must be in 1"):
         pack_dot(replica, n)
@@ -66,7 +66,7 @@ def test_number_that_was_not_handed_out_has_no_id(replica: int) -> None:
         table.id_of(replica)
 
 
-@pytest.mark.parametrize("capacity", [0, 65_536])
+@pytest.mark.parametrize("capacity", [0, 1 << 20])
 def test_capacity_out_of_range_is_refused(capacity: int) -> None:
     with pytest.raises(ValueError, match="capacity"):
         ReplicaTable(capacity)

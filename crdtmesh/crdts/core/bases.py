@@ -1,0 +1,116 @@
+"""Bases: large, immutable sets of dots that many causal contexts share.
+
+Each start of a node adds a replica id, whose dots stop changing when that run ends. A context therefore refers to a
+base with the dots of ended runs, and stores only its differences from it. A base is only a representation: any set of
+dots can be expressed against any base, so a badly chosen base costs time but never changes a result.
+
+All lists here are flat, sorted, half-open intervals, as in `CausalContext.bounds`.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from crdtmesh.crdts.errors import CodecError
+
+
+class UnknownBase(CodecError):
+    """An encoded context names a base that is not known here yet."""
+
+
+class Base:
+    """One version of a shard's base.
+
+    Attributes:
+        name: identifies the dots on all nodes.
+        bounds: the intervals, at 16 bytes each.
+        count: the number of dots.
+        step: leads to the next version, so that older contexts can be converted cheaply.
+    """
+
+    __slots__ = ("bounds", "count", "name", "step")
+
+    def __init__(self, name: bytes, bounds: array[int], count: int) -> None:
+        self.name: Final = name
+        self.bounds: Final = bounds
+        self.count: Final = count
+        self.step: Step | None = None
+
+    def advance(self, name: bytes, toggled: list[int]) -> Base:
+        """Returns the next version, in which the membership of the `toggled` dots is inverted."""
+        lost = within(self.bounds, toggled)
+        gained = toggle(toggled, lost)
+        bounds = self.bounds[:] if toggled else self.bounds
+        if toggled:
+            start = bisect_left(bounds, toggled[0])
+            bounds[start:] = array("Q", toggle(bounds[start:], toggled))
+        following = Base(name, bounds, self.count + count_dots(gained) - count_dots(lost))
+        self.step = Step(following, gained, lost)
+        return following
+
+
+class Step(NamedTuple):
+    """The next version of a base, with the dots that it has gained and lost."""
+
+    base: Base
+    gained: list[int]
+    lost: list[int]
+
+
+class Differences(NamedTuple):
+    """A set of dots, expressed as a base with `added` dots outside it and `holes` inside it."""
+
+    base: Base
+    added: list[int]
+    holes: list[int]
+
+
+def against_newest(base: Base, added: list[int], holes: list[int]) -> Differences:
+    """Expresses the same dots against the newest version of their base."""
+    while base.step is not None:
+        base, gained, lost = base.step
+        moved_in = within(added, gained)
+        moved_out = within(holes, lost)
+        added = toggle(toggle(added, moved_in), toggle(lost, moved_out))
+        holes = toggle(toggle(holes, moved_out), toggle(gained, moved_in))
+    return Differences(base, added, holes)
+
+
+def within(many: Sequence[int], few: Sequence[int]) -> list[int]:
+    """Returns the intersection, with two bisections for each interval of `few`."""
+    found: list[int] = []
+    for at in range(0, len(few) if many else 0, 2):
+        start, stop = few[at], few[at + 1]
+        low = bisect_right(many, start)
+        high = bisect_left(many, stop, low)
+        if low & 1:
+            found.append(start)
+        found.extend(many[low:high])
+        if high & 1:
+            found.append(stop)
+    return found
+
+
+def toggle(a: Sequence[int], b: Sequence[int]) -> list[int]:
+    """Returns the symmetric difference: the union of disjoint sets, or a set without one of its subsets."""
+    many, few = (a, b) if len(a) >= len(b) else (b, a)
+    found: list[int] = []
+    done = 0
+    for bound in few:
+        at = bisect_left(many, bound, done)
+        found.extend(many[done:at])
+        done = at
+        if at < len(many) and many[at] == bound:
+            done += 1
+        else:
+            found.append(bound)
+    found.extend(many[done:])
+    return found
+
+
+def count_dots(bounds: list[int]) -> int:
+    """Returns the number of dots in the intervals."""
+    return sum(bounds[1::2]) - sum(bounds[::2])

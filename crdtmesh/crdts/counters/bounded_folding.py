@@ -1,0 +1,86 @@
+"""Folds the rows of ended runs in a `BoundedCounter`. It changes neither the value nor anyone's rights.
+
+A run folds a predecessor only if it has reclaimed that run's rights, or if none are left. It adds the predecessor's
+row to its own. Other rows may still name the predecessor as a receiver, so the heir keeps an *alias* for it: a claim
+that no `reclaim` outranks, and a transfer of 1 to the predecessor, by which readers recognise the claim.
+
+A giver merges its transfers to a row's aliases into the *anchor*, the alias that the heirs keep permanently. The heir
+then drops the other aliases:
+
+    giver: 3 to r1, 4 to r2      r3 folds r1 and r2, with the anchor r1 and the alias r2
+    giver: 7 to r1               r3 drops the alias r2
+
+The giver must not merge them into r3. By then r4 may have folded r3 without an alias, and the 7 would seem unspent.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from crdtmesh.crdts.counters.bounded_rows import RECEIVERS_MAX, SUM_MAX, Claims, Sums, balances, claim_on
+
+_ANCHOR_RANK: Final = SUM_MAX
+_ALIAS_RANK: Final = SUM_MAX - 1
+
+
+def fold_rows(own: Sums, others: Collection[Sums], predecessors: frozenset[bytes]) -> tuple[Sums, set[bytes]]:
+    """Returns a replica's row after folding, and the ids whose rows it includes.
+
+    Nothing is folded if the row would come near a limit, so that folding never makes an update fail.
+    """
+    own_id = own[0]
+    claims = Claims([own, *others])
+    if claims.holder(own_id) != own_id:
+        return own, set()
+    merged = _merged_ids(own_id, [own, *others], claims, predecessors)
+    rows = [own, *[row for row in others if row[0] in merged]]
+    transfers = _merged_transfers(rows, claims, merged)
+    named = {receiver for row in others if row[0] not in merged for receiver, _ in row[3]}
+    transfers.update(_aliases(merged - {own_id}, named, claims, predecessors))
+    created = sum([row[1] for row in rows])
+    spent = sum([row[2] for row in rows])
+    given = sum([amount for amount in transfers.values() if amount < _ALIAS_RANK])
+    if not 0 < max(created, spent, given) <= SUM_MAX // 2 or len(transfers) >= RECEIVERS_MAX:
+        return own, set()
+    return (own_id, created, spent, tuple(sorted(transfers.items()))), {row[0] for row in rows[1:]}
+
+
+def _merged_ids(own_id: bytes, rows: list[Sums], claims: Claims, predecessors: frozenset[bytes]) -> set[bytes]:
+    """Returns the ids that the folded row stands for: its own, those of the predecessors to fold, and their aliases."""
+    rights = balances(rows, claims)
+    merged = {own_id}
+    for run in predecessors.intersection([*rights, *claims.winners]):
+        holder = claims.holder(run)
+        if holder == own_id or (holder in predecessors and not rights.get(holder)):
+            merged.add(run)
+    return merged | {gone for gone, (rank, heir) in claims.winners.items() if rank >= _ALIAS_RANK and heir in merged}
+
+
+def _merged_transfers(rows: list[Sums], claims: Claims, merged: set[bytes]) -> dict[bytes, int]:
+    """Adds up the transfers of rows to other replicas, and carries over their winning claims on other replicas."""
+    anchors = {heir: gone for gone, (rank, heir) in sorted(claims.winners.items()) if rank == _ANCHOR_RANK}
+    found: dict[bytes, int] = {}
+    for giver, _, _, transfers in rows:
+        for receiver, amount in transfers:
+            gone = claims.claimed.get(receiver)
+            if gone is None and receiver not in merged:
+                rank, heir = claims.winners.get(receiver, (0, b""))
+                target = anchors.get(heir, receiver) if rank >= _ALIAS_RANK else receiver
+                found[target] = found.get(target, 0) + amount
+            elif gone is not None and gone not in merged and claims.winners[gone] == (amount, giver):
+                # The claimant's id breaks ties, so a claim that changes its row needs a higher rank.
+                found[receiver] = amount if giver == rows[0][0] else amount + 1
+    return found
+
+
+def _aliases(folded: set[bytes], named: set[bytes], claims: Claims, predecessors: frozenset[bytes]) -> dict[bytes, int]:
+    """Returns the transfers that encode the anchors, and the aliases of the folded ids that other rows still name."""
+    needed = sorted([run for run in folded if run in named or claim_on(run) in named])
+    anchors = [run for run in sorted(folded) if claims.rank(run) == _ANCHOR_RANK]
+    # Anchors are permanent, so wait for that of a predecessor that cannot be folded yet.
+    if not anchors and not any(rank == _ANCHOR_RANK and heir in predecessors for rank, heir in claims.winners.values()):
+        anchors = needed[:1]
+    found: dict[bytes, int] = {}
+    for run in (*needed, *anchors):
+        found[run] = 1
+        found[claim_on(run)] = _ANCHOR_RANK if run in anchors else _ALIAS_RANK
+    return found
