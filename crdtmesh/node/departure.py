@@ -101,8 +101,8 @@ async def leave(
     Its machine may be released as soon as it has stopped, so it first waits for `handed_over` if `lacking` is given.
     """
     voters = removals.voters
-    if lacking is not None:
-        await handed_over(lacking, heirs(voters, peers), linked=linked)
+    if lacking is not None and await handed_over(lacking, heirs(voters, peers), linked=linked):
+        _offer_runs(removals)
     await _await_voter_status(voters, peers)
     await spread(removals.engine)
     voters.leave()
@@ -112,6 +112,16 @@ async def leave(
                 await removals.propagate()
     except (CommitLost, LevelUnreached, TimeoutError):
         logs.event(_LOG, logging.WARNING, "voters.not_departed", staying=len(voters.of(MESH_SYSTEM)) - 1)
+
+
+def _offer_runs(removals: Removals) -> None:
+    """Lets a remaining node fold this node's counter totals. A peer must have all events of this node."""
+    replica, node = removals.engine.replica, removals.voters.node
+    replica.succession.leave()
+    if not removals.voters.systems_of(node):  # a non-voter counts as a member for as long as it has an announcement
+        with contextlib.suppress(ReplicationError):
+            replica.update(entry_key(node), [Operation("clear")], ticket=None, wall_ms=wall_clock_ms())
+    removals.engine.wake()
 
 
 async def handed_over(lacking: Lacking, peers: Collection[str], *, linked: Linked = tuple) -> bool:
@@ -155,8 +165,8 @@ async def depart(removals: Removals, peers: Collection[str], *, lacking: Lacking
     majority on its own.
     """
     engine, voters, key = removals.engine, removals.voters, voters_key(MESH_SYSTEM)
-    if lacking is not None:
-        await handed_over(lacking, peers)
+    if lacking is not None and await handed_over(lacking, peers):
+        _offer_runs(removals)
     await _await_voter_status(voters, peers)
     staying = [peer for peer in peers if peer in voters.of(MESH_SYSTEM)]
     try:

@@ -342,6 +342,7 @@ class Node:
             await self._open_store()
         replica = self._load()
         earlier_runs = begin_run(storage.files, replica.replica_id)
+        replica.succession.begin([bytes.fromhex(each) for each in earlier_runs])
         self._closing.callback(forget_run, storage.files, replica, has_started=self._whole.done)
         key = self._security.placement_key
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)

@@ -34,7 +34,7 @@ from crdtmesh.persistence.node_files import POOL_RESTORED, RUNS, node_names_in
 from crdtmesh.persistence.sql import unheld
 from crdtmesh.persistence.sql.leases import StoreRow
 from crdtmesh.persistence.sql.store import SqlOptions
-from crdtmesh.replication.log.checkpoint import SHARD_KIND
+from crdtmesh.replication.log.checkpoint import SHARD_KIND, STEP_KIND
 from crdtmesh.replication.stored_events import StoredEvents
 from crdtmesh.runtime.announcements import is_entry_key
 
@@ -128,6 +128,10 @@ class StorePool:
 def _read_contents(options: SqlOptions, row: StoreRow) -> _Contents:
     # A node withdraws the announcement of its actors while it closes its links. Nobody needs that last update.
     contents = _Contents(StoredEvents(is_ignored=is_entry_key), [])
+    for _, key, data in unheld.read_rows(options, row, {"state": STEP_KIND}):
+        if not key.startswith(STEP_KIND):
+            break
+        contents.events.add_state_row(key, data)
     after: dict[Table, Any] = {table: before_first(table) for table in TABLES}
     after["state"] = SHARD_KIND
     for table, key, data in unheld.read_rows(options, row, after):

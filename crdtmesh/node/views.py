@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from crdtmesh.common.terminal_text import entry_text
 from crdtmesh.config.settings import NodeConfig
+from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX
 from crdtmesh.edge.grpc_api.cluster import PeerSilent, TypeUnclear
 from crdtmesh.engine.engine import Engine, wall_clock_ms
 from crdtmesh.links import LinkManager
@@ -149,6 +150,7 @@ def warnings_of(
     if used >= DESCRIPTORS_SHARE_MAX * most:
         yield Condition.DESCRIPTORS_USED.says(used=used, most=most)
     yield from engine.replica.audit_warnings()
+    yield from ageing_warnings(engine.replica, wall_ms=wall_clock_ms())
     for actor, _, messages, since_ms, _ in engine.runtime.backlogs():
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
@@ -167,6 +169,15 @@ def warnings_of(
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
+
+
+def ageing_warnings(replica: Replica, *, wall_ms: int) -> Iterator[str]:
+    """Yields the warnings about what grows with the starts of nodes."""
+    for each in replica.summary():
+        if 2 * each.replica_ids >= REPLICA_CAPACITY_MAX:
+            yield Condition.REPLICA_IDS_USED.says(system=each.system, used=each.replica_ids, most=REPLICA_CAPACITY_MAX)
+    for name in replica.succession.awaited(wall_ms - 7 * 24 * _HOUR_MS):
+        yield Condition.FOLDING_DELAYED.says(name=name)
 
 
 def named_counters(

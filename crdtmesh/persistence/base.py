@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
-FORMAT_VERSION: Final = 6
+FORMAT_VERSION: Final = 7
 """The newest storage format that this version reads. A store with a later format is rejected."""
 
 FORMAT_FIRST: Final = 2
 """The format of a new store, which is also the oldest format that this version reads."""
 
-_ADDED: Final = {b"b": 3, b"p": 4, b"c": 5}
+_ADDED: Final = {b"b": 3, b"p": 4, b"c": 5, b"a": 7}
 """Key prefixes of the state rows that were added after format 2, and the format that introduced each."""
 
 

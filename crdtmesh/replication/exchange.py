@@ -14,6 +14,7 @@ from crdtmesh.replication import messages as wire
 from crdtmesh.replication.anti_entropy.messages import PackedDigest, Vectors, unpack_digests
 from crdtmesh.replication.anti_entropy.read_repair import NO_SESSION
 from crdtmesh.replication.anti_entropy.repair import Repairer
+from crdtmesh.replication.ended_runs import push_order
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.fields import body_of
 from crdtmesh.replication.kernel import Kernel
@@ -143,6 +144,13 @@ class Exchange:
             self._event_writer.add_to_relay(system.name, push.sections, len(frame.message), source)
         if not fresh:
             return
+        if self._systems.is_compacting and push_order.has_gap(fresh):
+            ready, early = push_order.split_early(fresh)
+            if early:
+                self._apply_part(system, push.clock, ready)
+                for shard, event in early:
+                    self._repairer.request_soon(source, shard, event.dots)
+                return
         recent.remember(frame.message, push.sections)
         self._event_writer.log_push(frame.message, system.name, [event for _, event in fresh])
         size_bytes = len(frame.message) * len(fresh) // count
@@ -216,6 +224,18 @@ class Exchange:
         self._transfer.advance()
 
     # --- internals
+
+    def _apply_part(self, system: System, clock: int, events: Sequence[tuple[Shard, Event]]) -> None:
+        """Logs and applies some events of a push. They are encoded again, so that a replay skips the others too."""
+        if not events:
+            return
+        sections: dict[int, list[Event]] = {}
+        for shard, event in events:
+            sections.setdefault(shard.number, []).append(event)
+        head = wire.header(wire.Kind.PUSH, self._systems.shards, system.name)
+        message = head + wire.encode_push(system.table, clock, list(sections.items()))
+        self._event_writer.log_push(message, system.name, [event for _, event in events])
+        apply_events(self._event_writer, events, len(message))
 
     def _transfer_overfull(self, peer: str) -> None:
         """Starts a shard transfer for each repair that omitted entries because they did not fit in a message."""

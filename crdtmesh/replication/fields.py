@@ -25,7 +25,7 @@ def integer(greatest: int) -> Field:
 
 
 FLAG: Final = Field(lambda writer, value: writer.integer(int(value)), lambda reader: reader.integer(1) == 1)
-CONTEXT: Final = Field(lambda writer, value: writer.context(value), lambda reader: reader.context())
+CONTEXT: Final = Field(Writer.shard_context, Reader.shard_context)
 BINARY: Final = Field(lambda writer, value: writer.binary(value), lambda reader: reader.binary())
 
 

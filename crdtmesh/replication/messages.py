@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from crdtmesh.crdts.core.base import Delta
+from crdtmesh.crdts.core.bases import UnknownBase
 from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_ID_BYTES, Dot, ReplicaTable
@@ -80,6 +81,10 @@ class Kind(enum.IntEnum):
     # See `explain.messages`.
     EXPLAIN = 48
     EXPLAINED = 49
+    # See `ended_runs.messages`.
+    BASES = 56
+    WANT_STEPS = 57
+    STEPS = 58
 
 
 Body = bytes | list[Scalar]
@@ -241,8 +246,16 @@ def decode(body: Body, table: ReplicaTable, read: Callable[[Reader], T]) -> T:
     items = unpack_message(body) if isinstance(body, bytes) else body
     ids = items[1] if len(items) > 1 else None
     if type(ids) is not bytes or (ids not in table and not _are_known(ids, table)):  # usually a single id
-        read_all(items, ReplicaTable(), read)
+        read_on_trial(items, table, read)
     return read_all(items, table, read)
+
+
+def read_on_trial(items: list[Scalar], table: ReplicaTable, read: Callable[[Reader], T]) -> T:
+    """Decodes a body without adding its replica ids to `table`. The result shows only that the body is valid."""
+    try:
+        return read_all(items, ReplicaTable(), read)
+    except UnknownBase:  # copying the table is slower, and only a body that names a base needs it
+        return read_all(items, table.scratch_copy(), read)
 
 
 def _are_known(ids: bytes, table: ReplicaTable) -> bool:
@@ -380,9 +393,9 @@ def write_repair(writer: Writer, repair: Repair) -> None:
     writer.integer(repair.clock)
     writer.integer(int(repair.wants_ack))
     writer.integer(int(repair.applied is not None))
-    writer.context(repair.base)
+    writer.shard_context(repair.base)
     if repair.applied is not None:
-        writer.context(repair.applied)
+        writer.shard_context(repair.applied)
     write_runs(writer, repair.spans)
     write_entries(writer, names, repair.entries)
 
@@ -408,8 +421,8 @@ def read_repair(reader: Reader) -> Repair:
     session, chunk = reader.integer(SESSION_MAX), reader.integer(SESSION_MAX)
     clock = reader.integer()
     wants_ack, has_applied = reader.integer(1), reader.integer(1)
-    base = reader.context()
-    applied = reader.context() if has_applied else None
+    base = reader.shard_context()
+    applied = reader.shard_context() if has_applied else None
     spans = read_runs(reader)
     entries = read_entries(reader, names)
     return Repair(shard, session, chunk, clock, base, entries, spans, applied, wants_ack == 1)

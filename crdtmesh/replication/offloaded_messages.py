@@ -13,7 +13,6 @@ import msgpack
 
 from crdtmesh.crdts.core.codec import Reader, named_replica_ids
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.core.scalars import HEADER_SIZES, Scalar, unpack_message
 from crdtmesh.crdts.errors import CodecError, CrdtError, ReplicaTableFull
 from crdtmesh.replication import messages as wire
@@ -144,10 +143,11 @@ class OffloadedMessage(OffloadedWork):
     def _read(self) -> None:
         body = self.frame.body
         assert isinstance(body, bytes)
-        table = self.system.table if self.is_known else ReplicaTable()
+        table = self.system.table
+        read = wire.read_all if self.is_known else wire.read_on_trial
         try:
             self._items = self._items or unpack_message(body)
-            self.result = result = wire.read_all(self._items, table, _READ[self.frame.kind])
+            self.result = result = read(self._items, table, _READ[self.frame.kind])
             if self.is_known and isinstance(result, shard_wire.Stage):
                 self.contexts = tuple([context_of_foreign(row, table) for row in result.rows])
         except CrdtError as error:

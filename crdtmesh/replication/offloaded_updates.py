@@ -79,6 +79,7 @@ class OffloadedUpdate(OffloadedWork):
         self._first = shard.mutation.next
         self._clock = shard.mutation.clock.copy()
         self._keeps_deleted = shard.mutation.keeps_deleted
+        self._predecessors = shard.predecessors if all(part.seen is part.copy for part in self._parts) else None
         self._wall_ms = wall_ms
         self._own_store: Any = None
         self._done: list[tuple[Entry, Ready, bytes]] = []
@@ -95,6 +96,7 @@ class OffloadedUpdate(OffloadedWork):
             now_ms=self._wall_ms,
             keeps_deleted=self._keeps_deleted,
         )
+        mutation.predecessors = self._predecessors
         try:
             deltas = [mutate_all(entry.data_type, seen.store, did, mutation) for entry, _, seen, did in self._parts]
         except CrdtError:

@@ -165,6 +165,7 @@ class ReplicationOptions:
         index_age_ns: events older than this are also trimmed even if a peer still lacks them.
         trim_interval_ns: how often the events that all members have applied are trimmed from the index.
         trim_runs_min: an index with fewer dot ranges than this is not trimmed.
+        base_runs_min: a system gets shared bases (`ended_runs`) once it has had this many ended runs.
         audit_interval_ns: how often the entries of one shard are compared with a peer that has applied the same events.
         drift_max_ms: a remote stamp further ahead than this does not advance the local clock.
         expected_nodes: planned size of the cluster, or 0 if unknown. A quorum is at least a majority of this size, so
@@ -206,6 +207,7 @@ class ReplicationOptions:
     index_age_ns: int = 3600 * SECOND_NS
     trim_interval_ns: int = 10 * SECOND_NS
     trim_runs_min: int = 1024
+    base_runs_min: int = 8
     audit_interval_ns: int = 60 * SECOND_NS
     drift_max_ms: int = 60_000
     expected_nodes: int = 0
@@ -239,6 +241,7 @@ class ReplicationOptions:
             "index_age_ns",
             "trim_interval_ns",
             "trim_runs_min",
+            "base_runs_min",
             "audit_interval_ns",
             "drift_max_ms",
         ):

@@ -4,14 +4,18 @@ An invalid message never raises. It changes nothing, and produces a `Rejected` e
 A body is decoded completely before any state changes.
 """
 
+from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from crdtmesh.crdts.core.bases import UnknownBase
 from crdtmesh.crdts.core.codec import Reader
 from crdtmesh.crdts.core.dots import ReplicaTable
 from crdtmesh.crdts.errors import CodecError, CrdtError
 from crdtmesh.replication import messages
 from crdtmesh.replication.anti_entropy import messages as anti_entropy
+from crdtmesh.replication.ended_runs import messages as ended_runs
+from crdtmesh.replication.ended_runs.base_exchange import BaseExchange
 from crdtmesh.replication.errors import LimitExceeded
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.explain import messages as explain
@@ -19,6 +23,7 @@ from crdtmesh.replication.explain.peers import PeerExplainer
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.messages import Form, Frame, Kind
 from crdtmesh.replication.offloaded_messages import OffloadedMessage, OffloadedMessages
+from crdtmesh.replication.options import PAYLOAD_BYTES_MAX
 from crdtmesh.replication.push.compression import Incoming, UnknownReference
 from crdtmesh.replication.push.fragments import MalformedFragment
 from crdtmesh.replication.quorum import messages as quorum_wire
@@ -33,8 +38,13 @@ FORMS: Final[Mapping[Kind, Form]] = {
     **shard_wire.FORMS,
     **quorum_wire.FORMS,
     **explain.FORMS,
+    **ended_runs.FORMS,
 }
 """The decoder of each message kind. PUSH_RESET is missing because it has no body."""
+
+# Limit on the messages of one peer that wait for a base, each of at most one payload. Any other message is dropped, and
+# is repeated like a lost message.
+_PARKED_MAX: Final = 64
 
 
 class Receiver:
@@ -48,7 +58,10 @@ class Receiver:
         quorum: Quorum,
         explainer: PeerExplainer,
         offloaded_messages: OffloadedMessages,
+        bases: BaseExchange,
     ) -> None:
+        self._bases: Final = bases
+        self._parked: Final[dict[str, deque[Frame]]] = {}
         self._kernel: Final = kernel
         self._transfer: Final = transfer
         self._quorum: Final = quorum
@@ -84,6 +97,9 @@ class Receiver:
             Kind.INHERIT: quorum.on_inherit,
             Kind.EXPLAIN: explainer.on_request,
             Kind.EXPLAINED: explainer.on_response,
+            Kind.BASES: bases.on_bases,
+            Kind.WANT_STEPS: bases.on_want_steps,
+            Kind.STEPS: self._on_steps,
         }
 
     def peer_up(self, peer: str) -> None:
@@ -95,6 +111,7 @@ class Receiver:
     def peer_down(self, peer: str) -> None:
         """Drops the incomplete messages and the decompression state of a peer whose link is down."""
         self._incoming.pop(peer, None)
+        self._parked.pop(peer, None)
 
     def receive(self, payload: bytes, source: str) -> None:
         """Handles a payload from a peer. An invalid payload produces a `Rejected` event and changes nothing.
@@ -161,7 +178,26 @@ class Receiver:
         else:
             # An unknown system is not registered yet. The handler registers it once the message has proved valid.
             system = self._offloaded_messages.system_of(frame)
-            take(source, self._read(frame, form, system), system, frame)
+            try:
+                message = self._read(frame, form, system)
+            except UnknownBase:
+                self._bases.request(source, frame.system)
+                if source in self._incoming and len(frame.message) <= PAYLOAD_BYTES_MAX:
+                    self._parked.setdefault(source, deque(maxlen=_PARKED_MAX)).append(frame)
+                return
+            take(source, message, system, frame)
+
+    def _on_steps(self, source: str, steps: ended_runs.Steps) -> None:
+        """Stores steps of a system's bases, and then retries the messages that named an unknown base."""
+        self._bases.on_steps(source, steps)
+        if steps.has_more or not steps.steps:
+            return
+        for peer in list(self._parked):
+            for frame in self._parked.pop(peer):
+                try:
+                    self._take(frame, peer)
+                except (CrdtError, LimitExceeded) as error:
+                    self._reject(peer, error)
 
     def _read(self, frame: Frame, form: Form, system: System) -> Any:
         """Decodes a message body and checks its shard numbers. An invalid body registers no new replica id."""

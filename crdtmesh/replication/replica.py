@@ -23,6 +23,8 @@ from crdtmesh.crdts.errors import InsufficientRights
 from crdtmesh.persistence.base import FORMAT_FIRST, Loaded, RequireFormat, StateRecord
 from crdtmesh.replication.agreement.ballots import NO_BALLOT, Ballot
 from crdtmesh.replication.anti_entropy.repair import Repairer
+from crdtmesh.replication.ended_runs.base_exchange import BaseExchange
+from crdtmesh.replication.ended_runs.succession import Succession
 from crdtmesh.replication.event_writer import EventWriter
 from crdtmesh.replication.exchange import Exchange
 from crdtmesh.replication.explain.explanation import EntryCapture
@@ -50,7 +52,7 @@ from crdtmesh.replication.replay import Replay
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE, CALL_TYPE, CALLS_MARK, DEAD_LETTER_MARK
 from crdtmesh.replication.state.entry import EntryView, Snapshot
-from crdtmesh.replication.state.entry_sizes import length_of
+from crdtmesh.replication.state.entry_sizes import value_length_of
 from crdtmesh.replication.state.events import covers
 from crdtmesh.replication.state.expiry import Expiry
 from crdtmesh.replication.state.recent_changes import EntryChange
@@ -87,6 +89,7 @@ class Replica:
         bootstrap: forms a new mesh with this node as its first voter, or lets the node join another mesh.
         lease: says whether this node's state is current enough to run durable calls and jobs, and provides the median
             of the voters' clocks.
+        succession: decides which ended runs this run may fold into its counter totals.
         recent: the in-memory change history of all entries; see `changes`.
     """
 
@@ -132,8 +135,10 @@ class Replica:
         self._exchange: Final = Exchange(
             kernel, self._event_writer, self._repairer, self._quorum, self._transfer, offloaded_messages
         )
+        self._bases: Final = BaseExchange(kernel, self._quorum.voters)
+        self.succession: Final = Succession(kernel, self._updates, self._quorum, offloaded_messages)
         self._receiver: Final = Receiver(
-            kernel, self._exchange, self._transfer, self._quorum, self._explainer, offloaded_messages
+            kernel, self._exchange, self._transfer, self._quorum, self._explainer, offloaded_messages, self._bases
         )
         self._on_maintenance: Final = {**self._exchange.on_maintenance, **self._transfer.on_maintenance}
         kernel.ticket_handlers[OwnCopy] = self._quorum.own_copy
@@ -147,6 +152,8 @@ class Replica:
             Timer.FORWARD: lambda _: kernel.due.add(FlushStep.EVENT_WRITER),
             Timer.PUSH: lambda _: None,  # waking the driver is enough: `take_outgoing` sends the pushes
             Timer.LEASE: lambda _: self._quorum.renew_lease(),
+            Timer.BASES: lambda _: self._bases.check(),
+            Timer.SUCCESSION: lambda _: self.succession.check(),
             Timer.AGE: lambda _: self.bootstrap.record_doubled_age(),
         }
         self._on_flush: Final[Mapping[FlushStep, Callable[[], None]]] = {
@@ -210,6 +217,8 @@ class Replica:
         self._exchange.trimmer.linked(peer, is_up=True)
         self._repairer.linked(peer)
         if kernel.read_only_reason is None:
+            self._bases.peer_up(peer)
+            self.succession.wake()
             if self._repairer.asks_first(peer):
                 self._repairer.ask(peer)
             self._quorum.peer_up(peer)
@@ -224,7 +233,15 @@ class Replica:
         self._exchange.trimmer.linked(peer, is_up=False)
         self._transfer.peer_down(peer)
         self._explainer.peer_down(peer)
+        self._bases.peer_down(peer)
         self._quorum.peer_down(peer)
+
+    def compact_ended_runs(self, *, is_supported: bool) -> None:
+        """Turns shared bases and the folding of counters on or off (`ended_runs`). All members must support them."""
+        if is_supported != self._systems.is_compacting:
+            self._systems.set_compacting(is_on=is_supported)
+            self._bases.schedule(0)
+            self.succession.wake()
 
     def refused(self, peer: str, *, now_ns: int) -> None:
         """Records that a full link dropped a payload, so that anti-entropy repairs the peer soon."""
@@ -318,7 +335,7 @@ class Replica:
 
     def is_large(self, view: EntryView) -> bool:
         """Returns True if an entry is so large that it should be read in a worker thread."""
-        return self.options.is_large(length_of(view))
+        return self.options.is_large(value_length_of(view))
 
     def offload(self, work: OffloadedWork) -> None:
         """Asks the driver to run an `OffloadedWork` in a thread and then pass it to `worked`."""
@@ -564,6 +581,7 @@ class Replica:
         drift_max_ms = self.options.drift_max_ms
         self._systems.renew(HybridClock(replica_id, drift_ms_max=drift_max_ms, bound_ms=bound_ms + 1))
         self._kernel.is_identity_lost = False
+        self.succession.begin(())  # the other process may fold the same predecessors
         self._kernel.due.add(FlushStep.RECOVERY)  # `Bootstrap.follow` could not write without an id
 
     def counters(self) -> dict[str, int]:

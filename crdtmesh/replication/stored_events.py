@@ -8,9 +8,10 @@ from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
-from crdtmesh.replication.log.checkpoint import SHARD_KIND, ShardName
+from crdtmesh.replication.log.checkpoint import SHARD_KIND, STEP_KIND, ShardName
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.state.base_tree import BaseTree
 from crdtmesh.replication.state.events import covers
 from crdtmesh.replication.state.systems import Systems
 from crdtmesh.replication.transfer import messages as shard_wire
@@ -26,15 +27,21 @@ class StoredEvents:
     def __init__(self, is_ignored: Callable[[EntryKey], bool]) -> None:
         self._is_ignored: Final = is_ignored
         self._tables: Final[dict[str, ReplicaTable]] = {}
+        self._bases: Final[dict[str, BaseTree]] = {}
         self._events: Final[dict[ShardName, CausalContext]] = {}
 
     def add_state_row(self, key: bytes, data: bytes) -> None:
-        """Adds the events of a checkpoint. Only the rows whose keys begin with `SHARD_KIND` list any."""
-        if key[:1] == SHARD_KIND:
+        """Adds the events of a checkpoint. It needs the rows of `STEP_KIND` and `SHARD_KIND`, in key order."""
+        if key[:1] == STEP_KIND:
+            system = key[3 : 3 + key[2]].decode()
+            if system not in self._bases:
+                self._bases[system] = BaseTree(self._table(system), key[1] + 1)
+            self._bases[system].add([data])
+        elif key[:1] == SHARD_KIND:
             end = 3 + key[2]
             system = key[3:end].decode()
             reader = Reader(data, self._table(system), size_bytes_max=64 * MESSAGE_BYTES_MAX)
-            self._add(system, key[end], reader.context())
+            self._add(system, key[end], reader.shard_context())
 
     def add_log_row(self, message: bytes) -> None:
         """Adds the events of a log row; see `Replay`."""

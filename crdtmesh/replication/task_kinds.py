@@ -53,6 +53,10 @@ class Timer(enum.IntEnum):
     """Renews the lease under which this node runs durable calls and jobs (`quorum.lease`), or lets it expire."""
     AGE = enum.auto()
     """Fires whenever this node's time as the only voter doubles, to record the mesh's age (`quorum.bootstrap`)."""
+    BASES = enum.auto()
+    """Moves the dots of ended runs into the shared bases (`ended_runs.base_exchange`)."""
+    SUCCESSION = enum.auto()
+    """Claims and confirms ended runs, so that counters can fold their totals (`ended_runs.succession`)."""
 
 
 TimerKey = tuple[Timer, Hashable]

@@ -27,7 +27,8 @@ from crdtmesh.wire.gen.crdtmesh.v1 import values_pb2
 from crdtmesh.wire.gen.spawn.actors import protocol_pb2
 from crdtmesh.wire.model_notes import apply_notes
 from tests.fuzz.engine import Target
-from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add
+from tests.unit.crdtmesh.replication.ended_runs.aged import aged, compact
+from tests.unit.crdtmesh.replication.mesh import LIST, STOCK, Mesh, add
 
 ACTOR: Final = ActorAddress("shop", "list")
 
@@ -42,7 +43,7 @@ def _session_token(data: bytes) -> None:
 def _session_tokens() -> list[bytes]:
     mesh = Mesh("a")
     mesh.update("a", LIST, add("milk"))
-    return [mesh["a"].replica.token(LIST)]
+    return [mesh["a"].replica.token(LIST), compact(aged())["a"].replica.token(STOCK)]
 
 
 def _mutations(data: bytes) -> None:

@@ -35,6 +35,7 @@ from gossip.serf.messages import encode as encode_serf
 from gossip.streams import encode_for_stream
 from gossip.swim import Swim
 from tests.fuzz.engine import Target
+from tests.unit.crdtmesh.replication.ended_runs.aged import aged, compact
 from tests.unit.crdtmesh.replication.mesh import LIST, Mesh, add, remove
 
 HOME: Final = Endpoint("10.0.0.1", 7946)
@@ -128,6 +129,19 @@ def _replication(data: bytes) -> None:
     mesh["b"].sync()
 
 
+def _bases(data: bytes) -> None:
+    mesh = compact(aged())
+    mesh.connect_all()
+    mesh["a"].replica.receive(data, "b", now_ns=mesh.now_ns, wall_ms=mesh.wall_ms)
+    mesh.drain()
+
+
+def _base_messages() -> list[bytes]:
+    mesh = compact(aged())
+    mesh.connect_all()
+    return [message.payload for _, message in mesh.drain()]
+
+
 def _replications() -> list[bytes]:
     mesh = Mesh("ab")
     mesh.connect_all()
@@ -169,6 +183,7 @@ TARGETS: Final = (
     Target("gossip_packet", ("gossip.",), _gossip_packets, _gossip_packet),
     Target("gossip_stream", ("gossip.",), _gossip_streams, _gossip_stream),
     Target("link_session", ("crdtmesh.links.",), _sessions, _session),
+    Target("bases", ("crdtmesh.replication.", "crdtmesh.crdts.core."), _base_messages, _bases),
     Target("replication", ("crdtmesh.replication.", "crdtmesh.crdts."), _replications, _replication),
     Target(
         "rights_request",

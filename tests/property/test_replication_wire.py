@@ -13,6 +13,7 @@ from crdtmesh.replication.messages import Kind
 from crdtmesh.replication.options import SECOND_NS, ReplicationOptions
 from crdtmesh.replication.outputs import Rejected, SendTo
 from crdtmesh.replication.push.fragments import WHOLE, Assembler, split
+from tests.unit.crdtmesh.replication.ended_runs.aged import aged, compact
 from tests.unit.crdtmesh.replication.mesh import LIST, PRICE, STOCK, Mesh, add, increment, remove
 
 
@@ -133,7 +134,15 @@ def recorded_of_explaining() -> list[bytes]:
     return record(mesh)
 
 
+def recorded_of_bases() -> list[bytes]:
+    """Returns the payloads with which a new node gets the shared bases of an old mesh."""
+    mesh = compact(aged())
+    mesh.connect_all()
+    return record(mesh)
+
+
 RECORDED = [
+    *recorded_of_bases(),
     *recorded()[1],
     *recorded_of_levels(),
     *recorded_of_ballots(),

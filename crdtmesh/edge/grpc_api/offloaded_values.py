@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from crdtmesh.replication.options import OFFLOAD_BYTES_MIN
 from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.entry_sizes import length_of
+from crdtmesh.replication.state.entry_sizes import value_length_of
 from crdtmesh.wire import values
 from crdtmesh.wire.gen.crdtmesh.v1 import state_pb2, values_pb2
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def is_large(view: EntryView | None) -> bool:
     """Whether an entry is large enough to be read in a thread."""
-    return view is not None and length_of(view) > OFFLOAD_BYTES_MIN
+    return view is not None and value_length_of(view) > OFFLOAD_BYTES_MIN
 
 
 async def read_into(message: values_pb2.Value, view: EntryView) -> None:
@@ -50,7 +50,7 @@ async def add_entries(
     size_bytes, is_last = 0, True
     for view in views:
         taken.append(view.copied())
-        size_bytes += length_of(view)
+        size_bytes += value_length_of(view)
         if len(taken) == count_max or size_bytes > size_bytes_max:
             is_last = False
             break

@@ -104,6 +104,8 @@ class Announcer:
         non_voters = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
         gate = self._engine.runtime.gate
         gate.older = self.announcements.without(Ability.RELEASE_0_3, voters, non_voters)
+        replica.succession.removed = frozenset(name for name in non_voters if replica.read(entry_key(name)) is None)
+        replica.compact_ended_runs(is_supported=not gate.older)
         # A node that is alone, or not listed yet, may be about to join a mesh of older nodes.
         members = {*voters, *non_voters}
         has_joined = bool(voters) and self._node in members and len(members) > 1

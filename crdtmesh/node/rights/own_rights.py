@@ -2,8 +2,8 @@
 
 A run that crashed, or had no peer to transfer its rights to, leaves them with its replica id. The next run reclaims
 them automatically. If the directory was copied, only one copy may do so, because both would spend the same stock. A run
-therefore first claims the old id: it writes its own id into a linearizable register for the old id, provided that the
-register is empty (`runtime.state.linearizable_registers`).
+therefore first claims the old id: it records itself as the heir in a linearizable register, provided that the
+register names no heir for that id (`runtime.state.linearizable_registers`).
 
 Claims are transitive: once run 3 has claimed run 2, it may also take the rights that run 2 had claimed from run 1.
 
@@ -15,12 +15,14 @@ rights adds a row to the counters, and a node may fail to start a thousand times
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.crdts.counters.counter_bounded import BOUNDED_COUNTER
 from crdtmesh.edge.unary_calls import PendingCalls, Reply
 from crdtmesh.engine.engine import Engine
 from crdtmesh.engine.ports import CommitLost
@@ -54,6 +56,14 @@ By then a majority has responded or is unavailable.
 """
 
 _PREFIX: Final = "rights\x1f"
+
+# The claims share a few registers, which keep only the latest, so that they do not grow with each start. A claim is
+# needed only until the counters show that the rights were reclaimed, because a node catches up before it claims.
+_REGISTERS: Final = 8
+_CLAIMS_PER_REGISTER_MAX: Final = 128
+
+# How often a node that has reclaimed rights checks whether it may fold the rows of its earlier runs.
+_FOLD_POLL_S: Final = 1.0
 
 # Counters that are reclaimed in one batch, which occupies the event loop for about 10 ms.
 _AT_ONCE: Final = 256
@@ -120,6 +130,7 @@ class OwnRights:
         self._wanted = asyncio.Event()
         rights = held(engine.replica, set(earlier))
         engine.woken().await_rights(key for counters in rights.values() for key in counters)
+        self._counters = {key: gone for gone, counters in rights.items() for key in counters}
         self._recovery = start_task(self._keep_taking_back(), name="rights")
 
     def want(self) -> None:
@@ -150,6 +161,23 @@ class OwnRights:
                 break  # a disk failure is logged elsewhere
             await asyncio.sleep(_RETRY_S)
         self._nothing_awaited()
+        with contextlib.suppress(NotAgreed, CommitLost):  # the next update of each counter folds them too
+            await self._fold(calls)
+
+    async def _fold(self, calls: PendingCalls) -> None:
+        """Folds the rows of the reclaimed runs. Otherwise each start would add a row to a counter that nobody uses."""
+        replica = self._engine.replica
+        while self._counters and not replica.succession.is_confirmed:  # noqa: ASYNC110 - it emits no event
+            await asyncio.sleep(_FOLD_POLL_S)
+        # Repeating a claim folds. It is repeated only if it was made, because otherwise it would take the rights.
+        own = replica.replica_id
+        repeated = [
+            (key, [gone])
+            for key, gone in self._counters.items()
+            if (view := replica.peek(key)) and BOUNDED_COUNTER.holder(view.store, bytes.fromhex(gone)) == own
+        ]
+        self._counters = {}
+        await _reclaim(calls, repeated)
 
     def _nothing_awaited(self) -> None:
         self._engine.woken().await_rights(())
@@ -172,42 +200,60 @@ async def take_back(engine: Engine, calls: PendingCalls, earlier: Sequence[str])
     own = engine.replica.replica_id.hex()
     won = {own}
     first = min(earlier.index(gone) for gone in rights)
-    count = 0
     for gone in reversed(earlier[first:]):
-        if not await _is_won(calls, gone, own, won):
+        if await _heir_of(engine.replica, calls, gone) not in won:
             logs.event(_LOG, logging.WARNING, "rights.claimed_elsewhere", replica_id=gone)
             break
         won.add(gone)
-        counters = [*rights.get(gone, ())]
-        for begin in range(0, len(counters), _AT_ONCE):
-            await _reclaim(calls, counters[begin : begin + _AT_ONCE], gone)
-        count += len(counters)
-    logs.event(_LOG, logging.INFO, "rights.taken_back", counters=count)
-    return count
+    counters = [key for gone in earlier if gone in won for key in rights.get(gone, ())]
+    await _reclaim(calls, [(key, _accounts(engine.replica, key, won - {own})) for key in dict.fromkeys(counters)])
+    logs.event(_LOG, logging.INFO, "rights.taken_back", counters=len(counters))
+    return len(counters)
 
 
-async def _reclaim(calls: PendingCalls, counters: Iterable[EntryKey], gone: str) -> None:
-    """Reclaims the rights of one earlier process. The updates go through the mailboxes of the counters' actors."""
-    claim = (Operation("reclaim", (gone,)),)
-    updates = [Update(key, claim, timeout_ms=_TIMEOUT_MS, wants_value=False) for key in counters]
-    for reply in await asyncio.gather(*map(calls.update, updates)):
-        # An operator may have reclaimed them by hand meanwhile.
-        if not (isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION):
-            _require_done(reply)
+def _accounts(replica: Replica, key: EntryKey, runs: set[str]) -> list[str]:
+    """Returns the runs that have rights or debts in a counter.
 
-
-async def _is_won(calls: PendingCalls, gone: str, own: str, won: set[str]) -> bool:
-    """Tries to become the only process that may reclaim the counter rights of an earlier replica id.
-
-    Returns True if this process holds that claim, directly or through an earlier process that it has claimed.
+    They are reclaimed together, because a late transfer that one run has spent may be credited to an earlier run.
     """
-    key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE)
-    claim = Operation("compare_and_set", (None, own))
-    kind, payload = _require_done(await calls.update(Update(key, (claim,), timeout_ms=_TIMEOUT_MS)))
-    if kind != STATE_UNCHANGED:
-        return True
-    _, holder = values.plain_from_value(values_pb2.Value.FromString(payload[VERSION_BYTES:]))
-    return holder in won
+    view = replica.peek(key)
+    rights = {} if view is None else BOUNDED_COUNTER.rights(view.store)
+    return [run.hex() for run, amount in rights.items() if amount and run.hex() in runs]
+
+
+async def _reclaim(calls: PendingCalls, counters: Sequence[tuple[EntryKey, list[str]]]) -> None:
+    """Reclaims the listed runs in each counter. The updates go through the mailboxes of the counters' actors."""
+    for begin in range(0, len(counters), _AT_ONCE):
+        updates = [
+            Update(key, [Operation("reclaim", (gone,)) for gone in runs], timeout_ms=_TIMEOUT_MS, wants_value=False)
+            for key, runs in counters[begin : begin + _AT_ONCE]
+            if runs
+        ]
+        for reply in await asyncio.gather(*map(calls.update, updates)):
+            # An operator may have reclaimed them by hand meanwhile.
+            if not (isinstance(reply, CallFailure) and reply.code is ErrorCode.INVALID_OPERATION):
+                _require_done(reply)
+
+
+async def _heir_of(replica: Replica, calls: PendingCalls, gone: str) -> str:
+    """Returns the only process that may reclaim the rights of an earlier id. If there is none, it is this process."""
+    older = replica.read(EntryKey(MESH_SYSTEM, f"{_PREFIX}{gone}", OPAQUE_TYPE))
+    if older is not None:  # version 0.2.0 has a register for each claim
+        return str(older.value())
+    own = replica.replica_id.hex()
+    key = EntryKey(MESH_SYSTEM, f"{_PREFIX}{int(gone, 16) % _REGISTERS}", OPAQUE_TYPE)
+    stored = None
+    while True:
+        claims = str(stored or "").split()
+        for claim in claims:
+            if claim.startswith(gone):
+                return claim.removeprefix(f"{gone}:")
+        extended = " ".join([*claims, f"{gone}:{own}"][-_CLAIMS_PER_REGISTER_MAX:])
+        swap = Operation("compare_and_set", (stored, extended))
+        kind, payload = _require_done(await calls.update(Update(key, (swap,), timeout_ms=_TIMEOUT_MS)))
+        if kind != STATE_UNCHANGED:
+            return own
+        _, stored = values.plain_from_value(values_pb2.Value.FromString(payload[VERSION_BYTES:]))
 
 
 def _require_done(reply: Reply | CallFailure) -> Reply:
@@ -219,4 +265,4 @@ def _require_done(reply: Reply | CallFailure) -> Reply:
 def _has_claimed(replica: Replica, replica_id: str) -> bool:
     """Returns whether this process has won the claim to the counter rights of an earlier process."""
     claims = (replica.read(key) for key in replica.keys(MESH_SYSTEM, _PREFIX, type_name=OPAQUE_TYPE))
-    return any(claim is not None and claim.value() == replica_id for claim in claims)
+    return any(claim is not None and f":{replica_id}" in str(claim.value()) for claim in claims)

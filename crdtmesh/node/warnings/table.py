@@ -71,6 +71,14 @@ class Condition(Enum):
         "The oldest are dropped above 200,000 or 64 MiB, and after 30 days. If the subscriber is gone permanently: "
         "crdtmesh actors delete {actor:.128}",
     )
+    REPLICA_IDS_USED = _Row(
+        "the system {system!r:.64} has used {used} of {most} replica ids, one for each start of a node that wrote to "
+        "it: look for a node that keeps restarting, and move the data to a new system before the limit",
+    )
+    FOLDING_DELAYED = _Row(
+        "{name!r:.64} has been away for over a week, and counters grow with each restart until it returns. If it is "
+        "gone permanently: crdtmesh members remove {name:.64}",
+    )
 
     # --- its store
 

@@ -146,7 +146,7 @@ def encode_vectors(table: ReplicaTable, vectors: Vectors) -> bytes:
             for number in vector.column:
                 writer.integer(number)
         else:
-            writer.context(vector)
+            writer.shard_context(vector)
     return writer.finish()
 
 
@@ -160,7 +160,7 @@ def read_vectors(reader: Reader) -> Vectors:
     shards: list[tuple[int, Vector]] = []
     for _ in range(reader.integer(SHARDS_MAX)):
         shard, has_changes = divmod(reader.integer(2 * SHARDS_MAX - 1), 2)
-        context = reader.context()
+        context = reader.shard_context()
         if has_changes:
             column = tuple(reader.integer(AMOUNT_MAX, least=-N_MAX) for _ in range(reader.count()))
             shards.append((shard, Changes(context, column)))

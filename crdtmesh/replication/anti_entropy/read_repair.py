@@ -47,7 +47,7 @@ def events_of(shard: Shard, among: CausalContext, numbers: Sequence[int]) -> Cau
     """Returns the dots in `among` that belong to these entries. Complexity: O(indexed ranges in `among`)."""
     events = CausalContext(shard.table)
     wanted = frozenset(numbers)
-    for first, last in among.intervals():
+    for first, last in shard.indexed(among).intervals():
         for low, high, number in shard.owners_within(first, last):
             if number in wanted:
                 events.add_run(low, high)
@@ -77,5 +77,7 @@ def requested_entries(shard: Shard, name: tuple[str, str], missing: CausalContex
 
 def owners_of(shard: Shard, events: CausalContext) -> list[int]:
     """Returns the shard-local numbers of the entries that these events changed."""
-    owners = (number for first, last in events.intervals() for _, _, number in shard.owners_within(first, last))
+    owners = (
+        number for first, last in shard.indexed(events).intervals() for _, _, number in shard.owners_within(first, last)
+    )
     return list(dict.fromkeys(owners))

@@ -192,6 +192,10 @@ class Repairer:
                 MaintenanceTask.LACK, min(missing.due_ns for missing in self._missing.values())
             )
 
+    def request_soon(self, peer: str, shard: Shard, events: CausalContext) -> None:
+        """Requests events from a peer if they are still missing after the grace period."""
+        self._record_missing(peer, [(shard, events)], self._kernel.now_ns)
+
     def _request(self, shard: Shard) -> bytes:
         """Returns the body of a REPAIR message that only lists our applied events, to ask the peer for the rest."""
         request = wire.Repair(
@@ -283,7 +287,8 @@ class Repairer:
             shard = held.find(number)
             applied = CausalContext(held.table) if shard is None else shard.applied
             digest = _EMPTY_DIGEST if shard is None else self.digest_of(shard)
-            base = known.get(number)
+            # A vector that names a shared base is already short.
+            base = None if applied.base is not None and held.table.names_bases else known.get(number)
             vectors.append((number, applied if base is None else changes_between(base.applied, applied)))
             sent.append((number, Remembered(applied.copy(), digest)))
         if peer:
@@ -458,9 +463,9 @@ class Repairer:
 
 
 def context_digest(context: CausalContext) -> bytes:
-    """Returns a hash that is equal for equal sets of dots, on every node."""
+    """Returns a hash that is equal for equal sets of dots, on all nodes that have the same base."""
     writer = Writer(context.table)
-    writer.context(context)
+    writer.shard_context(context)
     return hashlib.blake2b(writer.finish(), digest_size=DIGEST_BYTES).digest()
 
 

@@ -103,7 +103,7 @@ class RepairSession:
         self._sent: set[int] = set()
         self._next_chunk = 0
         if only is None:
-            missing = shard.applied.difference(theirs).intervals()
+            missing = shard.indexed(shard.applied.difference(theirs)).intervals()
             only = (number for first, last in missing for _, _, number in shard.owners_within(first, last))
         self._queue = deque(dict.fromkeys(only))
         self._refresh()
@@ -171,7 +171,7 @@ class RepairSession:
         events is still safe to use, because that set only grows.
         """
         self._base = self.shard.known.intersection(self.theirs)
-        for first, last in self.shard.known.difference(self._seen).intervals():
+        for first, last in self.shard.indexed(self.shard.known.difference(self._seen)).intervals():
             for low, high, number in self.shard.owners_within(first, last):
                 self._dots.setdefault(number, []).append((low, high))
         self._seen = self._seen.union(self.shard.known)

@@ -2,6 +2,7 @@
 
     row key                              row
     "C"                                  upper bound of the hybrid clock
+    "a" shards system depth name         a step of the shared bases, see `base_tree`; written at once
     "b" hash of an entry's key           the highest ballot that was promised for the entry
     "R"                                  whether this node has caught up, and possible voters; see `PeersRow`
     "c"                                  empty; marks a store with outbox calls, which older versions would drop
@@ -37,6 +38,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, Dot, n_of, replica_of
 from crdtmesh.persistence.base import Record, StateRecord, TrimLog
 from crdtmesh.replication.levels import MESH_SYSTEM
 from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.state.base_tree import StepRecord
 from crdtmesh.replication.state.durable_calls import JOB_PREFIX
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.state.large_pieces import large_pieces
@@ -47,6 +49,7 @@ from crdtmesh.replication.state.shard import Shard
 CLOCK_KEY: Final = b"C"
 PEERS_KEY: Final = b"R"
 CALLS_KEY: Final = b"c"
+STEP_KIND: Final = b"a"
 ENTRY_KIND: Final = b"e"
 PIECE_KIND: Final = b"p"
 INDEX_KIND: Final = b"i"
@@ -256,7 +259,7 @@ class Checkpoints:
             new, new_spans, count = mark.known, shard.spans.between(0, spans), 0
         else:
             new, new_spans, count = mark.known.difference(before.known), shard.spans.between(before.spans, spans), rows
-        runs = [run for first, last in new.intervals() for run in shard.owners_within(first, last)]
+        runs = [run for first, last in shard.indexed(new).intervals() for run in shard.owners_within(first, last)]
         for start in range(0, max(len(runs), 1), _INDEX_ROW_RUNS):
             part = runs[start : start + _INDEX_ROW_RUNS]
             if part or new_spans:
@@ -285,6 +288,13 @@ def _row_key(kind: bytes, shard: Shard, shards: int, number: int | None = None) 
     name = shard.system.encode()
     head = kind + bytes((shards - 1, len(name))) + name + bytes((shard.number,))
     return head if number is None else head + number.to_bytes(8, "big")
+
+
+def step_record(system: str, shards: int, step: StepRecord) -> StateRecord:
+    """Returns the row of a step of a system's bases. The keys sort parents first."""
+    name = system.encode()
+    head = STEP_KIND + bytes((shards - 1, len(name))) + name
+    return StateRecord(head + step.depth.to_bytes(4, "big") + step.name, step.data)
 
 
 def clock_record(bound_ms: int) -> StateRecord:
@@ -350,9 +360,9 @@ def _dirty_records(shard: Shard, number: int, shards: int) -> Iterator[StateReco
 def shard_record(mark: _Mark, shards: int) -> StateRecord:
     """Returns the row with a shard's applied dots, its causal context, and the dots trimmed from its index."""
     writer = Writer(mark.shard.table)
-    writer.context(mark.applied)
-    writer.context(mark.known)
-    writer.context(mark.low)
+    writer.shard_context(mark.applied)
+    writer.shard_context(mark.known)
+    writer.shard_context(mark.low)
     return StateRecord(_row_key(SHARD_KIND, mark.shard, shards), writer.finish())
 
 

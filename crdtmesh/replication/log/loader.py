@@ -20,6 +20,7 @@ from crdtmesh.replication.log.checkpoint import (
     PEERS_KEY,
     PIECE_KIND,
     SHARD_KIND,
+    STEP_KIND,
     Checkpoints,
     PeersRow,
     ShardName,
@@ -53,12 +54,16 @@ def load_rows(
                     loader.load(row)
             continue
         if not is_state_loaded:
+            loader.finish()
             checkpoints.loaded(systems, loader.index_rows)
             is_state_loaded = True
         replay(record.data)
         checkpoints.logged(len(record.data))
     if not is_state_loaded:
+        loader.finish()
         checkpoints.loaded(systems, loader.index_rows)
+    for system in systems.all():
+        system.rebase()
     return loader
 
 
@@ -90,6 +95,26 @@ class RowLoader:
         # the same shard.
         self._entry_head = b""
         self._entries: EntryTable | None = None
+        # The rows of the shards' contexts name bases, so they wait for the rows of all steps.
+        self._steps: dict[str, list[tuple[bytes, bytes]]] = {}
+        self._contexts: list[tuple[Shard, bytes, bytes]] = []
+
+    def finish(self) -> None:
+        """Loads the bases and the shards' contexts, after all state rows. Raises `CorruptRecord` for an invalid row."""
+        key = STEP_KIND
+        try:
+            for name, rows in self._steps.items():
+                bases = self._systems.restore(name).bases
+                bases.add([data for _, data in sorted(rows)])
+                bases.shared = bases.tip
+            while self._contexts:
+                shard, key, data = self._contexts.pop()
+                reader = Reader(data, shard.table, size_bytes_max=64 * MESSAGE_BYTES_MAX)
+                for context in (shard.applied, shard.known, shard.low):
+                    context.update(reader.shard_context())
+                reader.finish()
+        except CrdtError as error:
+            raise CorruptRecord(f"state row {shown(key)} can't be read: {error}; restore a backup") from error
 
     def load_next(self, rows: StateRows) -> bool:
         """Loads rows in bulk if all are entries in the shard of the previous entry. Returns False if it loads none.
@@ -146,6 +171,9 @@ class RowLoader:
         if shards != self._systems.shards:
             raise CorruptRecord(f"shards={self._systems.shards}, but the data has {shards}; set shards={shards}")
         end = 3 + key[2]
+        if kind == STEP_KIND:
+            self._steps.setdefault(key[3:end].decode(), []).append((key, data))
+            return
         shard = self._systems.restore(key[3:end].decode()).shard(key[end])
         if kind == PIECE_KIND:
             dot = shard.table.intern(key[end + 9 : -8]) << DOT_BITS | int.from_bytes(key[-8:], "big")
@@ -156,16 +184,14 @@ class RowLoader:
             shard.entries.restore_row(number, data)
             self._entry_head, self._entries = key[:-8], shard.entries
             return
-        reader = Reader(data, shard.table, size_bytes_max=64 * MESSAGE_BYTES_MAX)
         if kind == INDEX_KIND:
+            reader = Reader(data, shard.table, size_bytes_max=64 * MESSAGE_BYTES_MAX)
             self._load_index(shard, number, reader)
+            reader.finish()
         elif kind == SHARD_KIND:
-            shard.applied.update(reader.context())
-            shard.known.update(reader.context())
-            shard.low.update(reader.context())
+            self._contexts.append((shard, key, data))
         else:
             raise CodecError("unknown kind of row")
-        reader.finish()
 
     def _load_index(self, shard: Shard, count: int, reader: Reader) -> None:
         for _ in range(reader.count()):

@@ -11,6 +11,8 @@ tokens. A token from one disk need not include a token from another disk:
     update x at node a:  3-a.{x}
     update y at node b:  3-b.{y}    node b has not received x yet
     read at node b:      waits for both; with only the second token it would miss x
+
+A token names the events of ended runs by their shared base (`state.base_tree`), so it does not grow with restarts.
 """
 
 import base64
@@ -25,10 +27,14 @@ from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.kernel import Kernel
 from crdtmesh.replication.options import MESSAGE_BYTES_MAX, SHARDS_MAX
 from crdtmesh.replication.outputs import LevelTimeout
+from crdtmesh.replication.state.base_tree import ROOT
 from crdtmesh.replication.state.events import covers
+from crdtmesh.replication.state.systems import System
 from crdtmesh.replication.task_kinds import FlushStep, Timer
 
 _VERSION = 1
+# A token of this version ends with the name of a base, and the dots of that base that it does not include, if any.
+_VERSION_WITH_BASE = 2
 
 # If the disk has no id, a token names the node by this many bytes of its replica id: enough to tell a mesh's nodes
 # apart.
@@ -54,6 +60,8 @@ class _Waiting(NamedTuple):
     shard: int
     # Dot ranges as (replica id, first, last). Full ids are stored because this node may not know all of them yet.
     ranges: tuple[tuple[bytes, int, int], ...]
+    base: bytes
+    holes: tuple[tuple[bytes, int, int], ...]
 
 
 class Tokens:
@@ -69,18 +77,21 @@ class Tokens:
         self._systems = kernel.systems
         self._waiting: dict[int, _Waiting] = {}
         self._number = 0
-        # Cache: the latest token of each shard, with the shard revision that it was made from.
-        self._made: dict[tuple[str, int], tuple[int, bytes]] = {}
+        # Cache: the latest token of each shard, with the shard revision and the base that it was made from.
+        self._made: dict[tuple[str, int], tuple[int, bytes, bytes]] = {}
 
     def make(self, system: str, number: int) -> bytes:
-        """Returns a session token for a shard's current state. Complexity: O(replica ids); O(1) if unchanged."""
-        shard = self._systems.find(system, number)
-        if shard is None:
+        """Returns a session token for a shard's current state. Complexity: O(live runs); O(1) if unchanged."""
+        held = self._systems.get(system)
+        shard = None if held is None else held.find(number)
+        if held is None or shard is None:
             return self._written(system, number, CausalContext(ReplicaTable()))
-        made = self._made.get((system, number))
-        if made is None or made[0] != shard.revision:
-            made = self._made[system, number] = shard.revision, self._written(system, number, shard.applied)
-        return made[1]
+        base = held.bases.shared if held.table.names_bases and shard.applied.base is not None else ROOT
+        revision, made_base, token = self._made.get((system, number), (-1, ROOT, b""))
+        if revision != shard.revision or made_base != base:
+            token = self._written(system, number, shard.applied, base)
+            self._made[system, number] = shard.revision, base, token
+        return token
 
     def make_own(self, system: str, number: int) -> bytes:
         """Returns a session token that names only this process's own events, so that it fits in an error message."""
@@ -96,13 +107,20 @@ class Tokens:
         disk_id = self.disk_id or self._systems.clock.replica_id[:_ID_BYTES].hex()
         return f"{number}-{disk_id}.{base64.urlsafe_b64encode(token).decode()}"
 
-    def _written(self, system: str, number: int, applied: CausalContext) -> bytes:
+    def _written(self, system: str, number: int, applied: CausalContext, base: bytes = ROOT) -> bytes:
         writer = Writer(applied.table)
-        writer.integer(_VERSION)
+        writer.integer(_VERSION if base == ROOT else _VERSION_WITH_BASE)
         writer.integer(self._systems.shards)
         writer.text(system)
         writer.integer(number)
-        writer.context(applied)
+        if base == ROOT:
+            writer.context(applied)
+            return writer.finish()
+        shared = _dots_of_base(self._systems.draft(system), base, number)
+        writer.context(applied.difference(shared))
+        writer.binary(base)
+        if not shared.issubset(applied):
+            writer.context(shared.difference(applied))
         return writer.finish()
 
     def await_token(self, token: bytes, ticket: Hashable, *, timeout_ns: int, now_ns: int) -> None:
@@ -143,22 +161,45 @@ class Tokens:
             reader = Reader(token, table, size_bytes_max=MESSAGE_BYTES_MAX)
             version, shards = reader.integer(), reader.integer(SHARDS_MAX)
             system, shard, applied = reader.text(), reader.integer(SHARDS_MAX - 1), reader.context()
+            base = reader.binary() if version == _VERSION_WITH_BASE else ROOT
+            holes = () if base == ROOT or reader.is_at_end else _ranges(reader.context())
             reader.finish()
         except CrdtError as error:
             raise TokenInvalid(f"expected a session token from an earlier reply; {error}") from None
-        if version != _VERSION or shards != self._systems.shards or shard >= shards:
+        if version not in (_VERSION, _VERSION_WITH_BASE) or shards != self._systems.shards or shard >= shards:
             raise TokenInvalid("the session token is from another cluster or version; read without it")
-        ranges = tuple(
-            (table.id_of(first >> DOT_BITS), first & N_MAX, last & N_MAX) for first, last in applied.intervals()
-        )
-        return _Waiting(ticket, system, shard, ranges)
+        return _Waiting(ticket, system, shard, _ranges(applied), base, holes)
 
     def _is_reached(self, waiting: _Waiting) -> bool:
         shard = self._systems.find(waiting.system, waiting.shard)
         if shard is None:
-            return not waiting.ranges
+            return not waiting.ranges and waiting.base == ROOT
         for replica_id, first, last in waiting.ranges:
             replica = shard.table.find(replica_id)
             if replica is None or not covers(shard.applied, replica << DOT_BITS | first, replica << DOT_BITS | last):
                 return False
-        return True
+        return waiting.base == ROOT or self._has_base(waiting, shard.applied)
+
+    def _has_base(self, waiting: _Waiting, applied: CausalContext) -> bool:
+        """Returns whether the events that a token names through its base are applied."""
+        system = self._systems.draft(waiting.system)
+        if waiting.base not in system.bases:
+            return False
+        has_tip = applied.base is system.bases.base(waiting.shard) and not applied.holes
+        if has_tip and system.bases.leads_to_tip(waiting.base):
+            return True
+        missing = _dots_of_base(system, waiting.base, waiting.shard).difference(applied)
+        excused = CausalContext(system.table)
+        for replica_id, first, last in waiting.holes:
+            if (replica := system.table.find(replica_id)) is not None:
+                excused.add_run(replica << DOT_BITS | first, replica << DOT_BITS | last)
+        return missing.issubset(excused)
+
+
+def _dots_of_base(system: System, step: bytes, shard: int) -> CausalContext:
+    return CausalContext.of_differences(system.table, system.bases.resolve(step + bytes((shard,))))
+
+
+def _ranges(context: CausalContext) -> tuple[tuple[bytes, int, int], ...]:
+    id_of = context.table.id_of
+    return tuple([(id_of(first >> DOT_BITS), first & N_MAX, last & N_MAX) for first, last in context.intervals()])

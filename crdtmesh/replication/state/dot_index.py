@@ -108,6 +108,10 @@ class DotIndex:
             del self._origins[replica]
         return dropped
 
+    def replicas(self) -> list[int]:
+        """Returns the replicas that have an indexed dot."""
+        return list(self._origins)
+
     def numbers(self) -> set[int]:
         """Returns the numbers of all entries that have an indexed dot. Complexity: O(ranges)."""
         return {number for origin in self._origins.values() for number in origin.numbers}

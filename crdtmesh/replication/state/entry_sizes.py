@@ -43,6 +43,13 @@ def length_of(view: EntryView) -> int:
     return estimate if found is None else min(estimate, found)
 
 
+def value_length_of(view: EntryView) -> int:
+    """Like `length_of`, for work that needs only the entry's value. A count is quick to read however large it is."""
+    if view.size_bytes <= _ESTIMATED_BYTES_MAX:
+        return view.size_bytes
+    return _PART_BYTES if view.key.type_name in ("GCounter", "PNCounter") else length_of(view)
+
+
 def _size_of_few(store: Any) -> int | None:
     """Returns the approximate encoded size of a CRDT state, or None if it has many parts or an unknown structure."""
     if isinstance(store, KeyedDots):

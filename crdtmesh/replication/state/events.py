@@ -96,7 +96,9 @@ def covers(context: CausalContext, first: Dot, last: Dot) -> bool:
     """Returns True if a context contains all dots `first..last` of one replica. Complexity: O(log intervals)."""
     bounds = context.bounds
     at = bisect_right(bounds, first)
-    return at & 1 == 1 and bounds[at] > last
+    if at & 1 and bounds[at] > last:
+        return True
+    return context.base is not None and first in context and context.among([first, last + 1]) == [first, last + 1]
 
 
 def combined_context(base: CausalContext, states: Sequence[EntryState]) -> CausalContext:

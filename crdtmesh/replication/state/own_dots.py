@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from crdtmesh.crdts.core.base import Predecessors
 from crdtmesh.crdts.core.clock import HybridClock, Stamp
 from crdtmesh.crdts.core.dots import DOT_BITS, Dot, ReplicaTable
 
@@ -9,13 +10,14 @@ from crdtmesh.crdts.core.dots import DOT_BITS, Dot, ReplicaTable
 class OwnDots:
     """The source of dots and stamps for mutators. The shard resets `next` if an update fails, so no dot is wasted."""
 
-    __slots__ = ("clock", "keeps_deleted", "next", "replica", "table", "wall_ms")
+    __slots__ = ("clock", "keeps_deleted", "next", "predecessors", "replica", "table", "wall_ms")
 
     def __init__(self, table: ReplicaTable, clock: HybridClock) -> None:
         self.table: Final = table
         self.clock = clock
         self.wall_ms = 0
         self.keeps_deleted = False
+        self.predecessors: Predecessors | None = None
         self.replica = table.intern(clock.replica_id)
         self.next: Dot = self.replica << DOT_BITS | 1
 

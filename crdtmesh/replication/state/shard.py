@@ -33,7 +33,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
-from crdtmesh.crdts.core.base import WHOLE, Delta, Touched
+from crdtmesh.crdts.core.base import WHOLE, Delta, Predecessors, Touched
 from crdtmesh.crdts.core.batches import mutate_all
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.context import CausalContext
@@ -87,7 +87,9 @@ class Shard:
         entries: all entries, including empty entries that have not been dropped yet.
         spans: the dot ranges of multi-key events.
         mutation: this node's replica id and its next dot.
-        revision: increases whenever `applied` grows.
+        predecessors: the ended runs whose counter totals local updates fold; None while folding is off. An update of a
+            detached snapshot folds nothing, because the snapshot may lack their final totals.
+        revision: increases whenever `applied` grows or its encoding changes.
         dirty: the numbers of the entries that the next checkpoint must write.
         trims: increases whenever the index is trimmed.
     """
@@ -104,6 +106,7 @@ class Shard:
         "mutation",
         "number",
         "offloaded_rows",
+        "predecessors",
         "revision",
         "spans",
         "system",
@@ -131,6 +134,7 @@ class Shard:
         self.index = DotIndex()
         self.spans = Spans()
         self.mutation = OwnDots(self.table, clock)
+        self.predecessors: Predecessors | None = None
         self.revision = 0
         self.dirty: list[int] = []
         self.low = CausalContext(self.table)
@@ -159,6 +163,7 @@ class Shard:
         first = mutation.next
         snapshot = entry.open_snapshot
         seen = entry.store if snapshot is None else snapshot.store
+        mutation.predecessors = self.predecessors if seen is entry.store else None
         try:
             if len(operations) == 1:
                 delta = entry.data_type.mutate(seen, operations[0], mutation)
@@ -213,6 +218,7 @@ class Shard:
         try:
             for entry, operations in parts:
                 seen = entry.store if view is None or entry is not view.entry else view.store
+                mutation.predecessors = self.predecessors if seen is entry.store else None
                 delta = mutate_all(entry.data_type, seen, operations, mutation)
                 if delta is not None:
                     found.append(KeyDelta(entry.name, entry.data_type, delta))
@@ -319,9 +325,17 @@ class Shard:
         for low, high, number in self.index.runs(first >> DOT_BITS, first & N_MAX, last & N_MAX):
             yield base | low, base | high, number
 
+    def indexed(self, dots: CausalContext) -> CausalContext:
+        """Narrows a set of dots for a search of the index, so that the search does not visit all ended runs."""
+        return dots if dots.base is None else dots.difference(self.low)
+
     def has_unissued_dots(self, context: CausalContext) -> bool:
         """Returns True if a context contains dots of our own replica id that this node never issued."""
-        return context.greatest(self.mutation.replica) >= self.mutation.next & N_MAX
+        following = self.mutation.next
+        if context.base is not None:
+            return context.greatest(self.mutation.replica) >= following & N_MAX
+        at = bisect_right(context.bounds, following | N_MAX)
+        return at & 1 == 1 or (at > 0 and context.bounds[at - 1] > following)
 
     def _absorb(self, entry: Entry, delta: AnyDelta, ready: Ready | None = None) -> Touched:
         entry.store, touched = ready or entry.data_type.absorb(entry.store, self.known, delta)
@@ -334,11 +348,13 @@ class Shard:
     def _learn(self, entry: Entry, context: CausalContext) -> None:
         """Adds an entry's dots to the shard's causal context, and maps the new dots to the entry in the index."""
         known = self.known.bounds
-        bounds = context.bounds
+        bounds = context.bounds if context.base is None else context.flat()
         for at in range(0, len(bounds), 2):
             first, stop = bounds[at], bounds[at + 1]
             inside = bisect_right(known, first)
-            if not inside & 1 or known[inside] < stop:
+            if inside & 1 and known[inside] >= stop:
+                continue
+            if self.known.base is None or not covers(self.known, first, stop - 1):
                 self.index.add(first >> DOT_BITS, first & N_MAX, (stop - 1) & N_MAX, entry.number)
         self.known.update(context)
 
@@ -481,8 +497,8 @@ class Shard:
         if low.issubset(self.low):
             return
         bare: set[int] = set()
-        for first, last in low.intervals():
-            bare.update(self.index.trim(first >> DOT_BITS, last & N_MAX))
+        for replica in self.index.replicas():
+            bare.update(self.index.trim(replica, low.greatest(replica)))
         self.low.update(low)
         self.trims += 1
         self.spans = self.spans.above(self.low)

@@ -154,6 +154,12 @@ class Trimmer:
 def prefixes(context: CausalContext) -> CausalContext:
     """Returns the dots of a context up to the first gap of each replica id."""
     bounds: list[int] = []
+    if context.base is not None:
+        # A base has no gaps, so only the replicas that differ from it can have any.
+        for replica in sorted({first >> DOT_BITS for first in (*context.bounds[::2], *context.holes[::2])}):
+            own = context.bounds_of(replica)
+            bounds += own[2:] if own and own[0] == replica << DOT_BITS | 1 else own
+        return context.difference(CausalContext.of_bounds(context.table, bounds))
     for replica in context.replicas():
         count = context.contiguous(replica)
         if count:

@@ -14,7 +14,8 @@ from functools import lru_cache
 from heapq import merge
 from typing import Final, NamedTuple
 
-from crdtmesh.common.entry_keys import key_text
+from crdtmesh.common.entry_keys import MESH_SYSTEM, key_text
+from crdtmesh.crdts.core.base import Predecessors
 from crdtmesh.crdts.core.clock import HybridClock
 from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
@@ -28,6 +29,7 @@ from crdtmesh.replication.options import (
     ReplicationOptions,
 )
 from crdtmesh.replication.outputs import EntryKey, Event
+from crdtmesh.replication.state.base_tree import BaseTree
 from crdtmesh.replication.state.decoded_entries import DecodedEntries
 from crdtmesh.replication.state.entry import Entry, EntryView
 from crdtmesh.replication.state.offloaded_rows import OffloadedRows
@@ -46,6 +48,9 @@ _FIELDS_PER_STEP: Final = 1_536
 
 # Size of the cache of shard numbers by key (about 2 MB). A lookup is ten times faster than hashing.
 _REMEMBERED: Final = 16_384
+
+# Up to this many runs, applied events are counted for each run. A report of lags has no space for more.
+_LISTED_RUNS_MAX: Final = 64
 
 
 class SystemSummary(NamedTuple):
@@ -106,9 +111,21 @@ class System:
 
     Attributes:
         table: the replica ids. The shards share it, so that one message can cover several shards.
+        bases: the dots of ended runs, which the contexts of the shards share.
     """
 
-    __slots__ = ("_clock", "_decoded", "_keeps_deleted", "_offloaded_rows", "_recent", "_shards", "name", "table")
+    __slots__ = (
+        "_clock",
+        "_decoded",
+        "_keeps_deleted",
+        "_offloaded_rows",
+        "_recent",
+        "_shards",
+        "bases",
+        "name",
+        "predecessors",
+        "table",
+    )
 
     def __init__(
         self,
@@ -123,6 +140,8 @@ class System:
     ) -> None:
         self.name: Final = checked_system(name)
         self.table: Final = ReplicaTable()
+        self.predecessors: Predecessors | None = None
+        self.bases: Final = BaseTree(self.table, shards)
         self._clock = clock
         self._recent = recent
         self._decoded = decoded
@@ -152,12 +171,33 @@ class System:
                 decoded=self._decoded,
             )
             shard.mutation.keeps_deleted = self._keeps_deleted
+            shard.predecessors = self.predecessors
             self._shards[number] = shard
         return shard
 
     def shard_of(self, key: str) -> Shard:
         """Returns the shard of a key, and creates it if necessary."""
         return self.shard(shard_number(key, len(self._shards)))
+
+    def configure(self, runs: frozenset[bytes], *, is_compacting: bool) -> None:
+        """Sets whether encoded contexts name their bases, and whether counters fold the totals of these runs."""
+        self.table.names_bases = is_compacting
+        replicas = frozenset([replica for run in runs if (replica := self.table.find(run)) is not None])
+        self.predecessors = Predecessors(runs, replicas) if is_compacting and self.name != MESH_SYSTEM else None
+        for shard in self:
+            shard.predecessors = self.predecessors
+
+    def rebase(self) -> None:
+        """Expresses the contexts of all shards against the newest bases."""
+        for shard in self:
+            base = self.bases.base(shard.number)
+            if base is None:
+                return
+            before = shard.applied.base
+            for context in (shard.applied, shard.known, shard.low):
+                context.rebase(base)
+            if shard.applied.base is not before:
+                shard.revision += 1
 
     def renew(self, clock: HybridClock) -> None:
         """Switches all shards to a new clock and its replica id."""
@@ -176,6 +216,7 @@ class Systems:
     Attributes:
         shards: the number of shards per system.
         clock: the replica's hybrid clock; `renew` replaces it.
+        is_compacting: whether all members support shared bases and folded counters (`ended_runs`).
         document_bytes_max: the size limit of a Yjs document.
         recent: the in-memory change history of all entries.
         decoded: the budget for decoded entries.
@@ -187,6 +228,8 @@ class Systems:
         self.document_bytes_max: Final = options.document_bytes_max
         self._keeps_deleted = options.keeps_deleted
         self.clock = clock
+        self.is_compacting = False
+        self._foldable: frozenset[bytes] = frozenset()
         self.recent: Final = RecentChanges()
         self.decoded: Final = DecodedEntries(options.decoded_entries_max)
         self.offloaded_rows: Final = OffloadedRows(options, events)
@@ -208,6 +251,25 @@ class Systems:
         """The sorted names of the systems."""
         return sorted(self._systems)
 
+    def all(self) -> list[System]:
+        """Returns the systems, ordered by name."""
+        return [self._systems[name] for name in self.names]
+
+    def set_compacting(self, *, is_on: bool) -> None:
+        """Sets `is_compacting`, and with it whether encoded contexts name their bases."""
+        self.is_compacting = is_on
+        for system in self._systems.values():
+            system.configure(self._foldable, is_compacting=is_on)
+        for shard in self:
+            shard.revision += 1
+
+    def permit_folding(self, runs: frozenset[bytes]) -> None:
+        """Names the ended runs whose totals local updates of counters fold."""
+        if runs != self._foldable:
+            self._foldable = runs
+            for system in self._systems.values():
+                system.configure(runs, is_compacting=self.is_compacting)
+
     def summary(self) -> list[SystemSummary]:
         """Returns size statistics for each system."""
         found: list[SystemSummary] = []
@@ -225,7 +287,12 @@ class Systems:
         return found
 
     def applied_by_run(self) -> dict[bytes, int]:
-        """Returns the number of applied dots per replica id, over all systems. Complexity: O(shards x ids)."""
+        """Returns the number of applied dots per replica id, over all systems.
+
+        If a system has had many runs, only the total is returned, under an empty id.
+        """
+        if any(len(system.table) > _LISTED_RUNS_MAX for system in self._systems.values()):
+            return {b"": sum([len(shard.applied) for shard in self])}
         found: dict[bytes, int] = {}
         for name in self._systems:
             for shard in self._systems[name]:
@@ -340,6 +407,7 @@ class Systems:
         """
         if system.name not in self._systems:
             self.require_slot(system.name)
+            system.configure(self._foldable, is_compacting=self.is_compacting)
             self._systems[system.name] = system
 
     def require_slot(self, system: str) -> None:

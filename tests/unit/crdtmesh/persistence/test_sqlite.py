@@ -57,7 +57,7 @@ def contents(directory: Path) -> dict[str, bytes]:
 @pytest.mark.parametrize(
     ("version", "error", "words"),
     [
-        (7, StoreTooNew, "format 7, this version reads up to 6"),
+        (8, StoreTooNew, "format 8, this version reads up to 7"),
         (1, StoreTooOld, "format 1, which no release wrote"),
     ],
 )

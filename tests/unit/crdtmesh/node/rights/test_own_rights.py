@@ -189,3 +189,21 @@ async def test_a_run_that_is_the_heir_of_an_earlier_one_stays_on_the_list(tmp_pa
     change(engine, KEY, "decrement", 10)
     forget_run(NodeFiles(tmp_path), engine.replica, has_started=lambda: False)
     assert [own.hex()] == begin_run(NodeFiles(tmp_path), bytes.fromhex(SECOND))
+
+
+async def test_claims_of_many_runs_share_a_few_registers() -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    for number in range(1, 25):
+        leave_behind(engine, f"{number:032x}", 1)
+        assert 1 == await take(engine, [f"{number:032x}"])
+    assert 8 == len(list(engine.replica.keys(MESH_SYSTEM, "rights\x1f")))
+
+
+async def test_claim_in_a_register_of_the_previous_release_is_respected() -> None:
+    engine = engines("a")["a"]
+    enlist(engine, "a")
+    leave_behind(engine, FIRST, 10)
+    register = KEY._make((MESH_SYSTEM, f"rights\x1f{FIRST}", "LWWRegister"))
+    await PendingCalls(engine).update(Update(register, [Operation("compare_and_set", (None, SECOND))]))
+    assert 0 == await take(engine, [FIRST])

@@ -1,0 +1,5 @@
+"""Keeps the cost of ended runs out of requests. A *run* is one start of a node, with its own replica id.
+
+`base_exchange` moves their dots out of causal contexts, and `succession` decides which run may fold their counter
+totals. Both wait until all members support them. See `docs/decisions/replication/ended-runs.md`.
+"""

@@ -1,0 +1,263 @@
+"""Histories of counters on machines that restart hundreds of times.
+
+Pushes get lost, members stay away, a non-voter is replaced, and disks are set back or swapped with their copies. After
+each step, every node's count must be exactly the sum of the increments that it has applied. A session token must never
+be accepted by a node that lacks its events. At the end, further restarts must not make counters or tokens larger.
+"""
+
+import copy
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from crdtmesh.crdts import registry
+from crdtmesh.crdts.core.dots import DOT_BITS
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.replication.levels import NON_VOTERS_KEY
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.outputs import EntryKey, EventRun
+from simulations.restarts.mesh import RestartingMesh
+
+RESTARTS: Final = 200
+VOTERS: Final = "abc"
+RESET: Final = EntryKey("shop", "reset", "PNCounter")
+_INCREMENT: Final = Operation("increment", (1,))
+_NESTED: Final = Operation("update", ("milk", "PNCounter", "increment", 1))
+
+
+class Counter(NamedTuple):
+    """An entry, the operation that adds 1 to it, and the path to the count in its value."""
+
+    key: EntryKey
+    operation: Operation
+    path: tuple[str, ...] = ()
+
+
+COUNTERS: Final = (
+    Counter(EntryKey("shop", "sold", "PNCounter"), _INCREMENT),
+    Counter(EntryKey("shop", "visits", "GCounter"), _INCREMENT),
+    Counter(EntryKey("shop", "products", "PNCounterMap"), Operation("increment", ("milk", 1)), ("milk",)),
+    Counter(EntryKey("shop", "shelves", "ORMap"), _NESTED, ("milk", "PNCounter")),
+    Counter(EntryKey("shop", "offers", "RWMap"), _NESTED, ("milk", "PNCounter")),
+)
+
+
+class Violation(Exception):
+    """A check of the history has failed."""
+
+
+class RestartHistory:
+    """One random history."""
+
+    def __init__(self, seed: int) -> None:
+        options = ReplicationOptions(shards=2, checkpoint_log_rows=16, trim_runs_min=16, base_runs_min=2)
+        self.mesh = RestartingMesh(seed, options)
+        self.rng = self.mesh.rng
+        self.restarts = 0
+        self._increments: dict[Counter, list[EventRun]] = {counter: [] for counter in COUNTERS}
+        # Session tokens for the first counter, each with the increments that its node had applied.
+        self._tokens: list[tuple[bytes, set[EventRun]]] = []
+        self._away = ""
+        self._non_voter = "pod"
+        for name in VOTERS:
+            self.mesh.join(name)
+        self.mesh.join(self._non_voter, votes=False)
+
+    def run(self, restarts: int) -> None:
+        """Runs the history. Raises `Violation` at the first failed check."""
+        steps: dict[Callable[[str], None], int] = {
+            self._work_a_day: 40,
+            self._lose_a_push: 6,
+            self._stay_away: 3,
+            self._set_back: 2,
+            self._swap_with_a_copy: 1,
+            self._reset: 1,
+            self._replace_the_non_voter: 1,
+        }
+        while self.restarts < restarts:
+            name = self.rng.choice([each for each in VOTERS if each != self._away])
+            self.rng.choices(list(steps), list(steps.values()))[0](name)
+            self._check_counts()
+            self._check_a_token(name)
+        self._check_sizes()
+        self._check_counts()
+        for token, _ in self._tokens:
+            if not all(self.mesh.accepts(name, token) for name in self.mesh.replicas):
+                raise Violation("a node that has all events does not accept an old session token")
+
+    # --- steps
+
+    def _restart(self, name: str) -> None:
+        self.restarts += 1
+        self.mesh.start(name)
+        self.mesh.link(name, without=self._away)
+        self.mesh.wait(100, 200, 1_000)
+
+    def _heal(self) -> None:
+        self._away = ""
+        self.mesh.heal()
+
+    def _sell(self, name: str, counters: tuple[Counter, ...] = COUNTERS) -> None:
+        for counter in counters:
+            event = self.mesh.update(name, counter.key, counter.operation)
+            assert event is not None
+            self._increments[counter].append(event)
+
+    def _work_a_day(self, name: str) -> None:
+        self._restart(name)
+        self._sell(name, tuple(self.rng.sample(COUNTERS, 2)))
+        self._sell(self.rng.choice(list(self.mesh.replicas)), COUNTERS[:1])
+        if self.rng.random() < 0.7:
+            self.mesh.drain()
+
+    def _lose_a_push(self, name: str) -> None:
+        """Drops the pushes of a run's first updates, which fold, and delivers the next ones."""
+        self._restart(name)
+        self._sell(name)
+        for payloads in self.mesh.links.values():
+            payloads.clear()
+        self._sell(name)
+        self.mesh.drain()
+
+    def _stay_away(self, name: str) -> None:
+        self._heal()
+        self._away = self.rng.choice((name, self._non_voter))
+        self.mesh.isolate(self._away)
+
+    def _set_back(self, name: str) -> None:
+        """Returns a node to a snapshot of its running disk. Only one peer has its later updates, and is away."""
+        self._heal()
+        self._sell(name)
+        self.mesh.drain()
+        snapshot = copy.deepcopy(self.mesh.disks[name])
+        witness = self.rng.choice([each for each in self.mesh.replicas if each != name])
+        self.mesh.isolate(name, keep=witness)
+        self._sell(name)
+        self.mesh.drain()
+        self.mesh.isolate(witness)
+        self._away = witness
+        self.mesh.disks[name] = snapshot
+        self._restart(name)
+        if self.rng.random() < 0.5:
+            self._return_without_repairs(witness)
+        self._sell(name)
+        self._heal()
+
+    def _return_without_repairs(self, name: str) -> None:
+        """Links a node again, but loses its messages about the counters' system for a while."""
+        mesh = self.mesh
+        mesh.link(name)
+        for _ in range(4):
+            while ways := [way for way, payloads in mesh.links.items() if payloads]:
+                for way in ways:
+                    if way[0] == name and b"\x04shop" in mesh.links[way][0][:8]:
+                        mesh.links[way].popleft()
+                    else:
+                        mesh.deliver(*way)
+            mesh.now_ns += mesh.options.repair_interval_ns
+            for each in mesh.replicas:
+                mesh.tick(each)
+
+    def _swap_with_a_copy(self, name: str) -> None:
+        """Runs a node offline on its disk, then on an earlier copy of the stopped disk, then on the original again."""
+        self._sell(name)
+        self._heal()
+        original = self.mesh.disks[name]
+        copied = copy.deepcopy(original)
+        self._restart(name)
+        self.mesh.isolate(name)
+        self._sell(name)
+        self.mesh.disks[name] = copied
+        self._restart(name)
+        self._sell(name)
+        self._heal()
+        self.mesh.disks[name] = original
+        self._restart(name)
+
+    def _reset(self, name: str) -> None:
+        """Resets a counter at a node that is partitioned right after it has confirmed the writer's claim."""
+        self.mesh.update(name, RESET, _INCREMENT)
+        self._heal()
+        self._restart(name)
+        self.mesh.isolate(self._non_voter)
+        self.mesh.update(self._non_voter, RESET, Operation("reset"))
+        self.mesh.wait(5_000, 5_000)
+        self._heal()
+        if self.mesh.replicas[name].read(RESET) is not None:
+            raise Violation("a reset was undone although nobody updated the counter")
+
+    def _replace_the_non_voter(self, name: str) -> None:
+        leaving = self._non_voter
+        self._sell(leaving)
+        self._heal()
+        self.mesh.replicas[leaving].succession.leave()
+        self.mesh.update(leaving, NON_VOTERS_KEY, Operation("remove", (leaving,)))
+        self.mesh.drain()
+        self.mesh.isolate(leaving)
+        del self.mesh.replicas[leaving]
+        self.restarts += 1
+        self._non_voter = f"pod-{self.restarts}"
+        self.mesh.join(self._non_voter, votes=False)
+
+    # --- checks
+
+    def _applied(self, name: str, counter: Counter) -> set[EventRun]:
+        shard = self.mesh.replicas[name]._systems.find_for(counter.key)
+        if shard is None:
+            return set()
+        find, events = shard.table.find, self._increments[counter]
+        return {each for each in events if (find(each.replica_id) or 0) << DOT_BITS | each.first in shard.applied}
+
+    def _check_counts(self) -> None:
+        for name, replica in self.mesh.replicas.items():
+            for counter in COUNTERS:
+                count: Any = 0
+                if (view := replica.read(counter.key)) is not None:
+                    count = view.value()
+                    for step in counter.path:
+                        count = count[step]
+                if count != (expected := len(self._applied(name, counter))):
+                    raise Violation(f"{name} reads {count} for {counter.key.key} after {expected} increments")
+
+    def _check_a_token(self, name: str) -> None:
+        self._tokens.append((self.mesh.replicas[name].token(COUNTERS[0].key), self._applied(name, COUNTERS[0])))
+        token, increments = self.rng.choice(self._tokens[-8:])
+        reader = self.rng.choice(list(self.mesh.replicas))
+        if self.mesh.accepts(reader, token) and not increments <= self._applied(reader, COUNTERS[0]):
+            raise Violation(f"{reader} accepts a session token whose events it lacks")
+
+    def _check_sizes(self) -> None:
+        totals, token_bytes = self._settled_sizes()
+        self._away = self._non_voter
+        self.mesh.isolate(self._away)
+        for name in VOTERS * 7:
+            self._restart(name)
+            self._sell(name)
+        totals_after, token_bytes_after = self._settled_sizes()
+        if totals_after > totals:
+            raise Violation(f"restarts grew the counters from {totals} to {totals_after} totals")
+        if token_bytes_after > token_bytes + 8:
+            raise Violation(f"restarts grew a session token from {token_bytes} to {token_bytes_after} bytes")
+        for counter, events in self._increments.items():
+            if any(len(self._applied(name, counter)) != len(events) for name in self.mesh.replicas):
+                raise Violation(f"increments of {counter.key.key} were lost")
+
+    def _settled_sizes(self) -> tuple[int, int]:
+        """Lets every node fold, and returns the number of totals in all counters and the size of a token."""
+        self._heal()
+        for name in self.mesh.replicas:
+            self._sell(name)
+        self._heal()
+        replica = self.mesh.replicas[VOTERS[0]]
+        views = [view for counter in COUNTERS if (view := replica.read(counter.key)) is not None]
+        totals = sum(len(list(registry.get(view.key.type_name).dots(view.store))) for view in views)
+        return totals, len(replica.token(COUNTERS[0].key))
+
+
+def history(seed: int, restarts: int = RESTARTS) -> list[str]:
+    """Runs the history of a seed and returns its violations."""
+    run = RestartHistory(seed)
+    try:
+        run.run(restarts)
+    except Violation as violation:
+        return [f"after {run.restarts} restarts: {violation}"]
+    return []

@@ -1,0 +1,77 @@
+"""When a run may fold the totals of its predecessors. `simulations.restarts` covers lost messages and copied disks."""
+
+import pytest
+
+from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.node import views
+from crdtmesh.replication.levels import NON_VOTERS_KEY
+from crdtmesh.replication.options import ReplicationOptions
+from crdtmesh.replication.update import Update
+from simulations.restarts.mesh import RestartingMesh
+from tests.unit.crdtmesh.replication.mesh import STOCK, increment
+
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def mesh() -> RestartingMesh:
+    """A voter that has counted once and restarted, and a non-voter. They have no link."""
+    mesh = RestartingMesh(1, ReplicationOptions(shards=1))
+    mesh.join("a")
+    mesh.join("b", votes=False)
+    mesh.update("a", STOCK, increment())
+    mesh.start("a")
+    mesh.wait(1_000)
+    return mesh
+
+
+def totals_after_an_update(mesh: RestartingMesh) -> int:
+    mesh.update("a", STOCK, increment())
+    return len(mesh.replicas["a"].read(STOCK).store)
+
+
+def test_absent_non_voter_delays_folding_and_is_named_after_a_week(mesh: RestartingMesh) -> None:
+    assert 2 == totals_after_an_update(mesh)
+    mesh.wait(6 * DAY_MS)
+    assert [] == list(views.ageing_warnings(mesh.replicas["a"], wall_ms=mesh.wall_ms))
+    mesh.start("a")
+    mesh.wait(2 * DAY_MS)
+    [warning] = views.ageing_warnings(mesh.replicas["a"], wall_ms=mesh.wall_ms)
+    assert "members remove b" in warning
+    mesh.heal()
+    assert 1 == totals_after_an_update(mesh)
+
+
+def test_nothing_is_folded_while_a_member_is_older(mesh: RestartingMesh) -> None:
+    mesh.heal()
+    mesh.replicas["a"].compact_ended_runs(is_supported=False)
+    assert 2 == totals_after_an_update(mesh)
+
+
+@pytest.mark.parametrize(("has_left", "totals"), [(True, 1), (False, 2)])
+def test_total_of_a_former_member_is_folded_only_if_it_left(mesh: RestartingMesh, has_left: bool, totals: int) -> None:
+    mesh.update("b", STOCK, increment())
+    if has_left:
+        mesh.replicas["b"].succession.leave()
+    mesh.heal()
+    mesh.isolate("b")
+    mesh.update("a", NON_VOTERS_KEY, Operation("remove", ("b",)))
+    mesh.wait(5_000)
+    assert totals == totals_after_an_update(mesh)
+    assert 3 == mesh.replicas["a"].read(STOCK).value()
+
+
+def test_turn_with_an_outdated_snapshot_folds_nothing(mesh: RestartingMesh) -> None:
+    replica = mesh.replicas["a"]
+    view = replica.snapshot(STOCK)
+    mesh.update("b", STOCK, increment())
+    mesh.heal()
+    replica.apply(Update(STOCK, [increment()], view=view), wall_ms=mesh.wall_ms)
+    view.close()
+    assert 3 == len(replica.read(STOCK).store)
+    assert 2 == totals_after_an_update(mesh)
+
+
+def test_system_that_has_used_half_of_its_ids_is_named(mesh: RestartingMesh, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(views, "REPLICA_CAPACITY_MAX", 4)
+    assert "'shop' has used 2 of 4" in " ".join(views.ageing_warnings(mesh.replicas["a"], wall_ms=mesh.wall_ms))
