@@ -189,6 +189,12 @@ ROWS: Final = (
         ),
     ),
     Row(
+        "Two nodes each need the other's rights of a `BoundedCounter`. Which one sells?",
+        "The one with the lower replica id. A node that waits for rights gives its own only to such a peer.",
+        "crdtmesh/runtime/messaging/rights_exchange.py",
+        "tests/unit/crdtmesh/runtime/test_fetched_rights.py::test_one_of_two_turns_that_need_each_others_rights_sells",
+    ),
+    Row(
         "What does repair send?",
         "Events that the peer has not *applied*. Dots that it merely knows do not count as applied.",
         "crdtmesh/replication/state/shard.py",

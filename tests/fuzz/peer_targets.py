@@ -165,7 +165,7 @@ def _peer_calls(data: bytes) -> None:
 
 def _rights_request(data: bytes) -> None:
     with suppress(CodecError):
-        assert 0 <= parse_request(data).demand.granted(10, is_pinned=False) <= 10
+        assert 0 <= parse_request(data).demand.granted(10, placed=0) <= 10
 
 
 def _rights_request_seeds() -> list[bytes]:

@@ -134,8 +134,8 @@ class RightsExchange:
         # If two nodes both wait for the last items, the lower id gets them. Otherwise they would swap rights forever.
         if counter in self._waits.waiting and not (demand.needed and receiver < replica.replica_id):
             return
-        is_pinned = ShareRecord(replica, counter, kernel.wall_ms).is_pinned(kernel.placement.node, replica.replica_id)
-        amount = demand.granted(rights_in(replica, counter).get(replica.replica_id, 0), is_pinned=is_pinned)
+        placed = ShareRecord(replica, counter, kernel.wall_ms).placed(kernel.placement.node, replica.replica_id)
+        amount = demand.granted(rights_in(replica, counter).get(replica.replica_id, 0), placed=placed)
         if not amount:
             return
         # The transfer bypasses the actor's mailbox, because the running turn may itself be waiting for the requester.

@@ -99,8 +99,8 @@ class RightsFetcher:
         own_id = self._replica.replica_id
         for counter in list(recorded_counters(self._replica)):
             record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
-            if record.is_pinned(self._node, own_id) and not record.handed_over(self._node):
-                record.pin(self._node, handed_over=rights_in(self._replica, counter).get(own_id, 0))
+            if (placed := record.placed(self._node, own_id)) and not record.owed(self._node):
+                record.pin(self._node, owed=min(placed, rights_in(self._replica, counter).get(own_id, 0)))
 
     def _check_later(self, counter: EntryKey) -> None:
         if self._is_stopping or not self._exchange.linked:
@@ -183,7 +183,7 @@ class RightsFetcher:
     def _check_share(self, counter: EntryKey) -> bool:
         """Requests rights if this node has too small a share. Returns False if the counter must be checked again."""
         record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
-        is_pinned = record.is_pinned(self._node, self._replica.replica_id)
+        is_pinned = record.placed(self._node, self._replica.replica_id) > 0
         if not (is_pinned or record.is_user(self._node)):
             return True
         peers = self._exchange.responsive_peers()
@@ -193,7 +193,7 @@ class RightsFetcher:
             return False
         if is_pinned:
             is_back = rights_in(self._replica, counter).get(self._replica.replica_id, 0) > 0
-            record.pin(self._node, handed_over=0 if is_back else record.handed_over(self._node))
+            record.pin(self._node, owed=0 if is_back else record.owed(self._node))
         return True
 
     def _request(self, counter: EntryKey, peers: Mapping[str, bytes], needed: int) -> bool:
@@ -205,13 +205,13 @@ class RightsFetcher:
             return True
         record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
         held = {peer: rights.get(each, 0) for peer, each in peers.items() if rights.get(each) or record.is_user(peer)}
-        pinned = {peer for peer in held if record.is_pinned(peer, peers[peer])}
-        target = record.handed_over(self._node) if record.is_pinned(self._node, own_id) else None
-        planned = plan_request(rights.get(own_id, 0) - needed, held, pinned, target)
+        placed = {peer: record.placed(peer, peers[peer]) for peer in held}
+        target = record.owed(self._node) if record.placed(self._node, own_id) else None
+        planned = plan_request(rights.get(own_id, 0) - needed, held, placed, target)
         if planned is None:
             return False
         peer, demand = planned
-        if peer in pinned and self._exchange.is_identifying:
+        if placed[peer] and self._exchange.is_identifying:
             return True  # a peer that has yet to respond may have rights that nobody placed
         self._requests[counter] = _Request(peers[peer], held[peer])
         self._exchange.send(peer, RightsRequest(counter, own_id, demand).encode(), partial(self._answered, counter))

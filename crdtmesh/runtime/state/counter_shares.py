@@ -2,15 +2,16 @@
 
 Each counter has a record in `_mesh`. It names nodes instead of replica ids, so it outlives their restarts:
 
-    user NODE     the node has updated the counter, and keeps a share of its rights
-    placed ID     a user has transferred rights to this replica id; its node replaces the field by the next one
-    pinned NODE   the node holds placed rights. The value is the amount that it handed over when it stopped, or 0.
+    user NODE        the node has updated the counter, and keeps a share of its rights
+    placed ID NODE   the amount that users of NODE transferred to a replica id, whose node moves it to the next field
+    pinned NODE      the amount that users placed at the node. Up to this much stays there, until it has spent all.
+    owed NODE        the placed rights that the node handed over when it stopped, and requests again when it is back
 
 The record only guides transfers. A stale or lost record cannot cause overselling, because the counter itself checks
 each decrement and each transfer.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -36,40 +37,47 @@ class ShareRecord:
         self._wall_ms = wall_ms
         entry = replica.read(self._key)
         value = None if entry is None else entry.value()
-        self._fields = dict(value) if isinstance(value, Mapping) else {}
+        items = value.items() if isinstance(value, Mapping) else ()
+        self._fields = {str(field): amount for field, amount in items if isinstance(amount, int)}
 
     def is_user(self, node: str) -> bool:
         """Whether a node has updated the counter."""
         return f"user {node}" in self._fields
 
-    def is_pinned(self, node: str, replica_id: bytes) -> bool:
-        """Whether a node holds rights that a user has placed there."""
-        return f"pinned {node}" in self._fields or f"placed {replica_id.hex()}" in self._fields
+    def placed(self, node: str, replica_id: bytes) -> int:
+        """Returns the amount that users have placed at a node, whose current replica id is given."""
+        return sum(self._fields.get(field, 0) for field in [f"pinned {node}", *self._placements(replica_id)])
 
-    def handed_over(self, node: str) -> int:
+    def owed(self, node: str) -> int:
         """Returns the placed rights that a node handed over when it stopped, and has not got back yet."""
-        amount = self._fields.get(f"pinned {node}")
-        return amount if isinstance(amount, int) else 0
+        return self._fields.get(f"owed {node}", 0)
 
     def add_user(self, node: str) -> None:
         """Records that a node uses the counter."""
         self._set(f"user {node}", 0)
 
-    def place(self, receiver: str) -> None:
-        """Records a user's transfer to a replica id, given in hex."""
-        self._set(f"placed {receiver}", 0)
+    def place(self, node: str, receiver: str, amount: int) -> None:
+        """Records a user's transfer from this node to a replica id, given in hex."""
+        field = f"placed {receiver} {node}"
+        self._set(field, self._fields.get(field, 0) + amount)
 
-    def pin(self, node: str, *, handed_over: int) -> None:
-        """Records under this node's name that it holds placed rights."""
-        self._set(f"pinned {node}", handed_over)
-        self._remove([f"placed {self._replica.replica_id.hex()}"])
+    def pin(self, node: str, *, owed: int) -> None:
+        """Records the rights that were placed at this node under its name."""
+        self._set(f"pinned {node}", self.placed(node, self._replica.replica_id))
+        self._set(f"owed {node}", owed)
+        self._remove(self._placements(self._replica.replica_id))
 
     def unpin(self, node: str) -> None:
         """Records that this node has spent its placed rights."""
-        self._remove([f"pinned {node}", f"placed {self._replica.replica_id.hex()}"])
+        self._remove([f"pinned {node}", f"owed {node}", *self._placements(self._replica.replica_id)])
+
+    def _placements(self, replica_id: bytes) -> list[str]:
+        prefix = f"placed {replica_id.hex()} "
+        return [field for field in self._fields if field.startswith(prefix)]
 
     def _set(self, field: str, value: int) -> None:
         if self._fields.get(field) != value:
+            self._fields[field] = value
             self._write([Operation("put", (field, value))])
 
     def _remove(self, fields: Sequence[str]) -> None:
@@ -127,14 +135,14 @@ class Demand(NamedTuple):
     wanted: int
     share: int
 
-    def granted(self, held: int, *, is_pinned: bool) -> int:
-        """Returns the amount to transfer for a peer that holds `held`."""
-        spare = 0 if is_pinned else min(self.wanted, held - self.share)
+    def granted(self, held: int, *, placed: int) -> int:
+        """Returns the amount to transfer for a peer that holds `held`, and at which users have placed `placed`."""
+        spare = min(self.wanted, held - placed - self.share)
         return max(0, min(self.needed, held), spare)
 
 
 def plan_request(
-    balance: int, peers: Mapping[str, int], pinned: Collection[str], target: int | None = None
+    balance: int, peers: Mapping[str, int], placed: Mapping[str, int], target: int | None = None
 ) -> tuple[str, Demand] | None:
     """Returns the peer to ask for rights and the demand, or None if this node has enough or no peer can give any.
 
@@ -144,18 +152,19 @@ def plan_request(
     Args:
         balance: this node's rights, minus those that its waiting decrements need.
         peers: the rights of the reachable peers that use the counter or hold rights.
-        pinned: the peers that hold placed rights. They are asked last, and only for what is needed.
+        placed: the amounts that users have placed at peers. They are requested last, and only if they are needed.
         target: the balance to reach instead of an equal share.
     """
+    free = {peer: held - placed.get(peer, 0) for peer, held in peers.items()}
     if target is None:
-        movable = [held for peer, held in peers.items() if peer not in pinned]
+        movable = [amount for peer, amount in free.items() if amount > 0 or not placed.get(peer)]
         share = max(0, balance + sum(movable)) // (len(movable) + 1)
         wanted = share - balance if 2 * balance < share else 0
     else:
         share = 0
         wanted = max(0, target - balance)
     demand = Demand(max(0, -balance), wanted, share)
-    able = [peer for peer, held in peers.items() if demand.granted(held, is_pinned=peer in pinned)]
+    able = [peer for peer, held in peers.items() if demand.granted(held, placed=placed.get(peer, 0))]
     if not able:
         return None
-    return max(able, key=lambda peer: (peer not in pinned, peers[peer], peer)), demand
+    return max(able, key=lambda peer: (free[peer], peer)), demand

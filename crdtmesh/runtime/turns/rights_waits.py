@@ -99,15 +99,16 @@ class RightsWaits:
 
     def record_use(self, key: EntryKey, operations: Sequence[Operation]) -> None:
         """Updates a counter's record after a user's operations were applied."""
-        receivers = [str(each.arguments[0]) for each in operations if each.name == "transfer"]
-        if key in self.registered and not receivers:
+        transfers = [each.arguments for each in operations if each.name == "transfer"]
+        if key in self.registered and not transfers:
             return
         node, own_id = self._kernel.placement.node, self._replica.replica_id
         record = ShareRecord(self._replica, key, self._kernel.wall_ms)
         record.add_user(node)
-        for receiver in receivers:
-            record.place(receiver)
-        if not record.is_pinned(node, own_id):
+        for receiver, amount in transfers:
+            assert isinstance(amount, int)
+            record.place(node, str(receiver), amount)
+        if not record.placed(node, own_id):
             self.registered.add(key)
         elif rights_needed(operations) and not rights_in(self._replica, key).get(own_id):
             record.unpin(node)

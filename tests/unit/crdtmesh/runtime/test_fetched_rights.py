@@ -130,6 +130,16 @@ def test_placed_rights_move_only_for_a_sale(shop):
     assert 97 == held(till)
 
 
+def test_rights_beyond_the_placed_amount_are_shared(shop):
+    office, till = shop
+    for amount in (60, 40):
+        office.update(KEY, "transfer", till.replica.replica_id.hex(), amount)
+        settle(*shop)
+    till.update(KEY, "increment", 20)
+    settle(*shop)
+    assert [10, 110] == [held(office), held(till)]
+
+
 @pytest.mark.parametrize(("placed", "expected"), [(0, 50), (90, 90)])
 def test_restarted_till_regains_what_it_handed_over_and_then_nothing_moves(shop, placed, expected):
     office, till = shop
@@ -165,12 +175,12 @@ def test_background_transfers_end_with_at_least_half_a_share_at_each_node(count)
     rights = dict.fromkeys("abcdefghij", 0) | {"a": count}
 
     def plan(node):
-        return plan_request(rights[node], {peer: each for peer, each in rights.items() if peer != node}, ())
+        return plan_request(rights[node], {peer: each for peer, each in rights.items() if peer != node}, {})
 
     for node in [*rights] * 3:
         if planned := plan(node):
             peer, demand = planned
-            amount = demand.granted(rights[peer], is_pinned=False)
+            amount = demand.granted(rights[peer], placed=0)
             rights[peer] -= amount
             rights[node] += amount
     assert not any(map(plan, rights))
