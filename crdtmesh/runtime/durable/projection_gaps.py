@@ -18,7 +18,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress, address_of, state_key
-from crdtmesh.runtime.definition import OPAQUE_TYPE
+from crdtmesh.runtime.definition import OPAQUE_TYPE, ActorDefinition
 from crdtmesh.runtime.durable.projection_lag import unapplied
 from crdtmesh.runtime.durable.projection_tracks import FOLLOWS_MARK, MAP_TYPE, ProjectionSource, Tracks, owner_of
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -36,6 +36,7 @@ DELETED: Final = "the source was deleted"
 TRUNCATED: Final = "the source's history expired"
 SKIPPED: Final = "an operator skipped it"
 TOO_LARGE: Final = "the source's state or metadata was too large for an event"
+UNKNOWN_CLASS: Final = "no host knows the event class {name!r:.64}; if it was renamed, declare @evolves(was=...)"
 
 
 class Gap(NamedTuple):
@@ -49,7 +50,7 @@ class Gap(NamedTuple):
         life: the generation of the source's history, which changes when the source is deleted and recreated.
         first, last: the range of sequence numbers that contains the missed events.
         missed: how many events there were.
-        cause: DELETED, TRUNCATED, SKIPPED or TOO_LARGE.
+        cause: DELETED, TRUNCATED, SKIPPED, TOO_LARGE or UNKNOWN_CLASS.
         at_ms: when the latest missed event was recorded.
     """
 
@@ -86,6 +87,16 @@ class GapTotal(NamedTuple):
 def gaps_key(actor: ActorAddress) -> EntryKey:
     """Returns the key of the entry that lists the events that a projection has missed."""
     return EntryKey(actor.system, f"{state_key(actor)}{GAPS_MARK}", MAP_TYPE)
+
+
+def unknown_classes(names: set[str], projection: ActorDefinition, action: str, of_source: set[str] | None) -> set[str]:
+    """Returns the event classes among `names` that a handler ignores although nobody can have meant it to.
+
+    A handler may ignore the classes that its source or another handler knows. One that names no class takes all events.
+    """
+    if of_source is None or not projection.handler(action).events:
+        return set()
+    return names.difference([""], of_source, *[handler.events for handler in projection.handlers])
 
 
 def _id(following: ProjectionSource, source: str, life: int, cause: str) -> str:

@@ -28,7 +28,7 @@ from crdtmesh.runtime.address import ActorAddress, address_of
 from crdtmesh.runtime.definition import OPAQUE_TYPE
 from crdtmesh.runtime.durable.dispatcher import IN_FLIGHT_PER_ACTOR_MAX
 from crdtmesh.runtime.durable.projection_adoption import UNKNOWN
-from crdtmesh.runtime.durable.projection_gaps import GAPS_MARK, SKIPPED, TOO_LARGE, Gaps
+from crdtmesh.runtime.durable.projection_gaps import GAPS_MARK, SKIPPED, TOO_LARGE, UNKNOWN_CLASS, Gaps, unknown_classes
 from crdtmesh.runtime.durable.projection_lag import LagMeter, start_of
 from crdtmesh.runtime.durable.projection_sources import ASK_TIMEOUT_NS, ProjectionSources
 from crdtmesh.runtime.durable.projection_tracks import ProjectionSource, owner_of
@@ -38,6 +38,7 @@ from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.events import OneWayCallFailed
 from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
+from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state.history.events import Event
@@ -119,12 +120,14 @@ class _Batch:
         has_progressed: at least one event was applied.
         failure: the failure that stopped the remaining events.
         failed: the history generation and sequence number of the failed event; None if the failure was transient.
+        applied: the sequence numbers of the applied events, by event class.
     """
 
-    __slots__ = ("failed", "failure", "has_progressed", "unanswered")
+    __slots__ = ("applied", "failed", "failure", "has_progressed", "unanswered")
 
     def __init__(self) -> None:
         self.unanswered = 0
+        self.applied: dict[str, list[int]] = {}
         self.has_progressed = False
         self.failure: CallFailure | None = None
         self.failed: tuple[int, int] | None = None
@@ -168,6 +171,7 @@ class Projections:
         schedules: ScheduledCalls,
         workflows: WorkflowRunner,
         *,
+        instances: Instances,
         activations: Mapping[EntryKey, Activation],
         owns: Callable[[ActorAddress], bool],
         arm: Callable[[], None],
@@ -177,6 +181,7 @@ class Projections:
         self._schedules = schedules
         self._workflows = workflows
         self._activations = activations
+        self._instances = instances
         self._arm = arm
         self._lanes: dict[ActorAddress, _Lane] = {}
         self._in_flight_max = min(IN_FLIGHT_PER_ACTOR_MAX, kernel.options.mailbox_max)
@@ -414,11 +419,13 @@ class Projections:
                 event.payload,
                 CallExtra(metadata, address),
                 now_ns=self._kernel.now_ns,
-                done=partial(self._answered, task, delivery, cause),
+                done=partial(self._answered, task, delivery, event.name, cause),
                 timeout_ms=ONE_WAY_TIMEOUT_MS,
             )
 
-    def _answered(self, task: Task, delivery: EventDelivery, skip_cause: str, answer: CallFailure | str) -> None:
+    def _answered(
+        self, task: Task, delivery: EventDelivery, name: str, skip_cause: str, answer: CallFailure | str
+    ) -> None:
         """Handles the outcome of delivering one event to a projection."""
         lane, life, place = self._lanes[task.following.actor], delivery.life, delivery.place
         batch = lane.batches[task]
@@ -429,12 +436,25 @@ class Projections:
             self.gaps.applied(task.following, task.source, life, place, place)
             if skip_cause:
                 self.gaps.add(task.following, task.source, life, (place, place, 1), skip_cause)
+            else:
+                batch.applied.setdefault(name, []).append(place)
         # When an event fails, the events after it are refused with `UNDONE`. Record the original failure instead.
         elif batch.failure is None or answer.code is not ErrorCode.UNDONE:
             batch.failure = answer
             batch.failed = None if is_transient(answer) else (life, place)
         if not batch.unanswered:
+            self._record_unknown(task, life, batch.applied)
             self._ended(task, batch.failure or "")
+
+    def _record_unknown(self, task: Task, life: int, applied: Mapping[str, list[int]]) -> None:
+        """Records the events as missed that the handler has ignored because no host knows their class."""
+        actor, follow = task.following
+        if (owned := self.sources.owned.get(actor)) is None:
+            return
+        of_source = self._instances.event_names(ActorAddress(actor.system, follow.source))
+        for name in sorted(unknown_classes(set(applied), owned.definition, follow.action, of_source)):
+            span = min(applied[name]), max(applied[name]), len(applied[name])
+            self.gaps.add(task.following, task.source, life, span, UNKNOWN_CLASS.format(name=name))
 
     def _ended(self, task: Task, answer: CallFailure | str) -> None:
         """Ends the delivery of a batch of events, schedules a retry if it failed, and starts waiting deliveries."""

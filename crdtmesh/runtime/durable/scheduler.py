@@ -132,7 +132,13 @@ class Scheduler:
             arm=self._arm,
         )
         self.projections = Projections(
-            kernel, self.schedules, workflows, activations=activations, owns=self._runs_work_of, arm=self._arm
+            kernel,
+            self.schedules,
+            workflows,
+            instances=instances,
+            activations=activations,
+            owns=self._runs_work_of,
+            arm=self._arm,
         )
         self._retention = RetentionSweep(kernel, self.schedules, workflows, self._runs_work_of)
         # For each component that puts its own keys into the heap of due times: a test for its keys, and its handler.

@@ -247,6 +247,24 @@ def test_sourceable_actor_has_an_event_for_every_action_with_the_calls_metadata(
     assert 6 == shop.node.format
 
 
+@pytest.mark.parametrize(
+    ("applied", "taken", "is_gap"),
+    [
+        (("Added",), ("Added",), True),
+        (("Added", "Put"), ("Added",), False),
+        (("Added",), ("Added", "Put"), False),
+        (("Added",), (), False),
+        ((), ("Added",), False),
+    ],
+    ids=["forgotten", "ignored on purpose", "known to the projection", "untyped handler", "older host"],
+)
+def test_event_is_a_gap_if_no_host_knows_its_class(applied, taken, is_gap):
+    shop = shop_with(Handler("count", taken), source=carts(events=applied))
+    shop.put("ann1", "ann2")
+    expected = f"missed 2 events between 1 and 2 of {ANN}: no host knows the event class 'Put'"
+    assert [expected] * is_gap == [gap.partition(";")[0] for gap in gaps(shop)]
+
+
 def test_state_too_large_for_an_event_is_a_gap():
     shop = shop_with("count", source=carts(records_states=True))
     shop.node.call(ANN, "add")
