@@ -98,6 +98,7 @@ def answer_before_calls_are_moved_out(patch: Patch) -> None:
             self._replies.end_held(turn)
 
     patch.setattr(OutboxRelay, "run", run)
+    leave_outbox_calls_stranded(patch)  # the repair would hide the bug
 
 
 def forget_what_a_kept_call_is(patch: Patch) -> None:
