@@ -54,6 +54,11 @@ class MeshTag:
     abilities: frozenset[Ability] = ABILITIES
     is_uncounted: bool = False
 
+    @property
+    def is_supported(self) -> bool:
+        """Whether the node runs 0.2.0 or later. The link handshake is the same in all versions, so it cannot tell."""
+        return Ability.OWNERSHIP in self.abilities
+
     def encode(self) -> str:
         """The tag's value."""
         text = f"{VERSION};c={self.cluster};s={self.start_id.hex()};l={self.link_port};g={self.grpc_port}"

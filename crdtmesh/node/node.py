@@ -43,6 +43,7 @@ from crdtmesh.node.members.injected_partitions import InjectedPartitions
 from crdtmesh.node.members.lockout import Lockout, TrustGreeter
 from crdtmesh.node.members.membership import Membership
 from crdtmesh.node.members.own_address import OwnAddress, link_port_taken
+from crdtmesh.node.members.version_check import VersionCheck
 from crdtmesh.node.mesh_tag import MeshTag, cluster_hash
 from crdtmesh.node.phases import Phase
 from crdtmesh.node.rights import counter_rights
@@ -347,7 +348,8 @@ class Node:
         key = self._security.placement_key
         runtime = make_runtime(config, replica, placement_key=key, awaits_host=self._awaits_host)
         runtime.remember_runs([*map(bytes.fromhex, earlier_runs), replica.replica_id])
-        self._engine = Engine(replica, runtime, write=storage.store.write, send=self._send)
+        self._versions = VersionCheck(storage.store.write)
+        self._engine = Engine(replica, runtime, write=self._versions.write, send=self._send)
         self._closing.callback(self._engine.close)
         self._closing.callback(self._engine.settle)
         self._closing.callback(start_task(storage.watch(self._engine, self._store_lost), name="store").cancel)
@@ -357,23 +359,14 @@ class Node:
         self._announcer = Announcer(
             config.name, self.start_id, self._engine, wall_ms=wall_clock_ms, refused=log_refusal
         )
-        self._voters = Voters(config.name, replica, wall_ms=wall_clock_ms, votes=config.votes)
-        self._bootstrapper = Bootstrapper(
-            self._engine,
-            config.name,
-            relink=self._relink,
-            invitation=Invitation(config.identity.inviter(config.name)),
-            search_s=search_s(config, mesh_exists=storage.pool_has_voter),
-            is_empty=not replica.systems(),
-        )
-        self._closing.callback(self._bootstrapper.close)
-        self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
-        self._closing.callback(self._removals.close)
+        self._prepare_voting(replica)
         own_rights = OwnRights(earlier_runs, self._engine)
         self._closing.callback(own_rights.close)
         self._rights = RightsRequests(self._engine, own_rights, wall_ms=wall_clock_ms)
         self._set_hooks()
         await finish_restore(storage, self._engine, self._voters)
+        if self._announcer.may_have_unsupported_member():
+            self._versions.hold_writes()
         self._closing.callback(document_compaction.start(self._engine, config.name, key))
         await self._start_links()
         self._endpoints = Endpoints(config, self._engine, self._security, self._closing)
@@ -393,7 +386,23 @@ class Node:
         self._actors.release(self._engine)
         await self._actors.arrive(self._engine, is_stopping=self._stop_requested.is_set)
         await self._bootstrapper.wait_for_state(is_stopping=self._stop_requested.is_set)
+        self._versions.finish_start()
         logs.event(_LOG, logging.INFO, "node.ready", node=config.name, cluster=config.cluster)
+
+    def _prepare_voting(self, replica: Replica) -> None:
+        config, storage = self.config, self._storage
+        self._voters = Voters(config.name, replica, wall_ms=wall_clock_ms, votes=config.votes)
+        self._bootstrapper = Bootstrapper(
+            self._engine,
+            config.name,
+            relink=self._relink,
+            invitation=Invitation(config.identity.inviter(config.name)),
+            search_s=search_s(config, mesh_exists=storage.pool_has_voter),
+            is_empty=not replica.systems(),
+        )
+        self._closing.callback(self._bootstrapper.close)
+        self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
+        self._closing.callback(self._removals.close)
 
     def _set_hooks(self) -> None:
         self._engine.hooks.changed = self._entry_changed
@@ -501,6 +510,7 @@ class Node:
         )
         self._closing.push_async_callback(self._membership.aclose)
         await self._membership.start()
+        await self._versions.search()
         self._step(phases.ANNOUNCED)
         self._bootstrapper.begin(self._membership.peers)
         if self._phase is Phase.READ_ONLY:
@@ -516,6 +526,11 @@ class Node:
         return self._links.send(peer, channel, payload)
 
     def _members_changed(self) -> None:
+        self._versions.met(self._membership.unsupported())
+        if self._versions.refusal:
+            self.failure = self._versions.refusal
+            self.request_stop()
+            return
         self._links.set_peers(self._membership.peers())
         members = self._membership
         self._announcer.members_changed(members.starts(), members.abilities(), members.read_only(), members.lost())

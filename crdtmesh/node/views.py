@@ -164,7 +164,9 @@ def warnings_of(
             yield Condition.NO_LINK.says(name=name, trouble=trouble)
     gate = engine.runtime.gate
     older = Condition.OLDER_AFTER_UPGRADE if gate.is_open else Condition.OLDER_VERSION
-    yield from (older.says(name=name) for name in gate.older)
+    unsupported = membership.unsupported()
+    yield from (Condition.UNSUPPORTED_VERSION.says(name=name) for name in unsupported)
+    yield from (older.says(name=name) for name in gate.older if name not in unsupported)
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
     if bootstrapper.values_yielded:

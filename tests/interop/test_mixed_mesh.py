@@ -1,4 +1,4 @@
-"""Nodes of the first release and of this version work in one mesh during a rolling upgrade."""
+"""Nodes of 0.2.0 and of this version work in one mesh during a rolling upgrade."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from crdtmesh.crdts.core.operations import Operation
+from crdtmesh.errors import StartError
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.sdk.state import Session
 from crdtmesh.trial.local_node import LocalNode
 from tests.e2e.cli import eventually
 from tests.e2e.watch import digests, status
-from tests.interop.released import LATEST, unpack
+from tests.interop.released import FIRST, unpack
 
 NAMES = "abc"
 
@@ -54,38 +57,13 @@ async def test_rolling_upgrade_keeps_all_guarantees_of_the_release(tmp_path: Pat
         await asyncio.gather(*(each.kill() for each in nodes.values()))
 
 
-async def test_a_node_of_the_first_release_keeps_a_type_that_it_does_not_know(tmp_path: Path) -> None:
-    variables = unpack(tmp_path / "release")
-    typed = b"\x01\x01\x07\x00\x04\x01\x01t\x02hi\x00"
-    released = LocalNode("a", tmp_path, cluster="mixed", arguments=("--discovery", "none"), environment=variables)
-    join = ("--discovery", "static", "--join", released.gossip)
-    writer, reader = (LocalNode(name, tmp_path, cluster="mixed", arguments=join) for name in "bc")
-    nodes = {"a": released, "b": writer}
-    try:
-        await released.start()
-        await writer.start()
-        assert await eventually(lambda: are_linked(nodes), timeout_s=60)
-        async with Client(writer.grpc) as client:
-            assert typed == await client.ydocument("notes", "42", write="all").merge(typed)
-        await writer.stop()
-        await reader.start()
-
-        async def has_it() -> bool:
-            async with Client(reader.grpc) as client:
-                return typed == await client.ydocument("notes", "42").get()
-
-        assert await eventually(has_it, timeout_s=60)
-    finally:
-        await asyncio.gather(*(each.kill() for each in (released, writer, reader)))
-
-
 async def test_registers_of_the_latest_release_survive_lone_and_new_nodes(tmp_path: Path) -> None:
     older = LocalNode(
         "a",
         tmp_path,
         cluster="mixed",
         arguments=("--discovery", "none"),
-        environment=unpack(tmp_path / "release", LATEST),
+        environment=unpack(tmp_path / "release"),
     )
     join = ("--discovery", "static", "--join", older.gossip)
     alone = LocalNode("b", tmp_path, cluster="mixed", arguments=("--discovery", "none"))
@@ -99,10 +77,43 @@ async def test_registers_of_the_latest_release_survive_lone_and_new_nodes(tmp_pa
         await asyncio.gather(alone.start(), added.start())
 
         assert ["anna"] * 3 == [await take(node, "carl") for node in (added, alone, older)]
-        told = [each.split()[0] for each in (await status(added)).warnings if "a delayed call" in each]
-        assert [repr("a")] == told, "status names the old node that delayed calls in actors' states wait for"
+        told = [each.split()[0] for each in (await status(added)).warnings if "runs an older version" in each]
+        assert [repr("a")] == told
     finally:
         await asyncio.gather(*(each.kill() for each in (older, alone, added)))
+
+
+async def test_node_refuses_to_start_beside_version_0_1_until_all_nodes_are_stopped(tmp_path: Path) -> None:
+    first = unpack(tmp_path / "release", FIRST)
+    a = LocalNode("a", tmp_path, cluster="mixed", arguments=("--discovery", "none"), environment=first)
+    join = ("--discovery", "static", "--join", a.gossip)
+    b = LocalNode("b", tmp_path, cluster="mixed", arguments=join, environment=first)
+    upgraded, added = (LocalNode(name, tmp_path, cluster="mixed", arguments=join) for name in "bc")
+
+    async def is_named() -> bool:
+        return any("'a' runs version 0.1.0" in each for each in (await status(added)).warnings)
+
+    try:
+        await a.start()
+        await b.start()
+        assert await eventually(lambda: are_linked({"a": a, "b": b}), timeout_s=60)
+        await b.stop()
+        for node in (upgraded, added):
+            with pytest.raises(StartError, match=r"0\.1\.0 runs on 'a'.*upgrade all nodes to 0\.2\.0 first"):
+                await node.start()
+        await b.start()  # its data directory is unchanged
+        await asyncio.gather(a.stop(), b.stop())
+        await upgraded.start()
+        await upgraded.stop()
+
+        added.arguments = ("--discovery", "none")
+        await added.start()
+        a.arguments = ("--discovery", "static", "--join", added.gossip)
+        await a.start()
+        assert await eventually(is_named, timeout_s=60)
+        assert not any(peer.is_linked for peer in (await status(added)).peers)
+    finally:
+        await asyncio.gather(*(each.kill() for each in (a, b, upgraded, added)))
 
 
 async def take(node: LocalNode, person: str) -> object:
@@ -140,7 +151,7 @@ async def are_linked(nodes: dict[str, LocalNode]) -> bool:
 
 async def are_named(node: LocalNode, older: Sequence[str]) -> bool:
     """Returns whether `status` warns about exactly these older voters."""
-    told = [each for each in (await status(node)).warnings if "whose TTL was extended" in each]
+    told = [each for each in (await status(node)).warnings if "runs an older version" in each]
     return [repr(name) for name in older] == [each.split()[0] for each in told]
 
 

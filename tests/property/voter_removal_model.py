@@ -14,6 +14,7 @@ node and records the target. The list changes once a majority has done so.
 
 Voters of commit a01a7e5 (`older`) have no ballots, and respond regardless of the list. With such a voter, the rival is
 a read that starts after the value is acknowledged and must return it. The older voter is upgraded at some point.
+Only a peer of version 0.2.0 links to such a voter, so these scenarios model that peer.
 
 The model does not cover forced removals, or removals by older nodes, which need no quorum.
 """

@@ -95,14 +95,22 @@ class Announcer:
             self._refused(str(error))
         self._engine.wake()
 
-    def _update_gate(self) -> None:
-        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
+    def may_have_unsupported_member(self) -> bool:
+        """Whether another member last ran version 0.1.0, or has never announced its version."""
+        return bool(self.announcements.without(Ability.OWNERSHIP, *self._members()))
+
+    def _members(self) -> tuple[set[str], list[str]]:
+        """Returns the voters of all systems, and the non-voters."""
         replica = self._engine.replica
         lists = [key.key.removeprefix(VOTERS_PREFIX) for key in replica.keys(MESH_SYSTEM, VOTERS_PREFIX)]
         voters = {name for system in lists for name in replica.voters(system)}
         view = replica.read(NON_VOTERS_KEY)
-        non_voters = [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
-        gate = self._engine.runtime.gate
+        return voters, [] if view is None else [str(name) for name in view.value()]  # type: ignore[union-attr]
+
+    def _update_gate(self) -> None:
+        """Tells the `FeatureGate` which members are older, and latches it once the whole mesh is upgraded."""
+        voters, non_voters = self._members()
+        replica, gate = self._engine.replica, self._engine.runtime.gate
         gate.older = self.announcements.without(Ability.RELEASE_0_3, voters, non_voters)
         replica.succession.removed = frozenset(name for name in non_voters if replica.read(entry_key(name)) is None)
         replica.compact_ended_runs(is_supported=not gate.older)

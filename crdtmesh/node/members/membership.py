@@ -321,8 +321,12 @@ class Membership:
         """The number of this mesh's nodes in each state; other members, such as agents of Serf, don't count."""
         return Counter(member.state.name.lower() for member, _ in self._nodes())
 
+    def unsupported(self) -> list[str]:
+        """Returns the sorted names of the live nodes of version 0.1.0. They count as absent, and get no link."""
+        return sorted(member.name for member, tag in self._nodes() if member.is_present and not tag.is_supported)
+
     def _present(self) -> Iterator[tuple[gossip.Member, MeshTag]]:
-        return ((member, tag) for member, tag in self._nodes() if member.is_present)
+        return ((member, tag) for member, tag in self._nodes() if member.is_present and tag.is_supported)
 
     def _nodes(self) -> Iterator[tuple[gossip.Member, MeshTag]]:
         for member in self._agent.members():

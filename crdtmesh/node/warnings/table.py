@@ -270,6 +270,10 @@ class Condition(Enum):
 
     # --- older versions
 
+    UNSUPPORTED_VERSION = _Row(
+        "{name!r} runs version 0.1.0, to which this node does not link, so both may run the same work: "
+        "stop it, and upgrade it",
+    )
     OLDER_VERSION = _Row(
         "{name!r} runs an older version: until it is upgraded, or removed by crdtmesh members remove, the features "
         "that version 0.3.0 added wait, or are refused",

@@ -1,0 +1,91 @@
+"""Keeps a node from starting in a mesh that has a member of version 0.1.0, which knows no recorded owners.
+
+Refusing only the link would split the mesh, and both sides could run the same work. A starting node therefore exits.
+A running node does not link to such a member, and warns (`membership`).
+
+If the stored state shows that a member ran 0.1.0, the node holds back all writes while it looks for that member. Its
+data directory then still opens with the earlier version.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from crdtmesh.errors import StartError
+from crdtmesh.persistence.base import Record
+
+# How long writes are held back. A reachable member answers a join within a second.
+SEARCH_S: Final = 3.0
+
+# How long such a node still counts as starting. If it has no contacts, it must wait until a member contacts it.
+LATE_CONTACT_S: Final = 60.0
+
+
+class VersionCheck:
+    """Decides whether a member of version 0.1.0 ends this node's start.
+
+    Args:
+        write: gives the store a numbered batch of records.
+
+    Attributes:
+        refusal: why the node must exit; empty if it may run.
+    """
+
+    def __init__(self, write: Callable[[int, Sequence[Record]], None]) -> None:
+        self.refusal = ""
+        self._write = write
+        self._held: list[tuple[int, Sequence[Record]]] | None = None
+        self._refused = asyncio.Event()
+        self._is_starting = True
+        self._starting_until_s = 0.0
+
+    def hold_writes(self) -> None:
+        """Holds back all writes until `search` has found no member of version 0.1.0."""
+        self._held = []
+        self._starting_until_s = time.monotonic() + LATE_CONTACT_S
+
+    def write(self, seq: int, records: Sequence[Record]) -> None:
+        """Passes a batch to the store, unless writes are held back."""
+        if self._held is None:
+            self._write(seq, records)
+        else:
+            self._held.append((seq, records))
+
+    def met(self, names: Sequence[str]) -> None:
+        """Sets `refusal` if there are live members of version 0.1.0, and this node is starting."""
+        if names and (self._is_starting or time.monotonic() < self._starting_until_s):
+            self.refusal = (
+                f"version 0.1.0 runs on {', '.join(map(repr, names)):.200}, and cannot share a mesh with this version: "
+                "upgrade all nodes to 0.2.0 first, or stop all nodes and then upgrade them"
+            )
+            self._refused.set()
+
+    async def search(self) -> None:
+        """If writes are held back, gives gossip time to find the members, and then releases the writes.
+
+        Raises:
+            StartError: a member runs version 0.1.0. Nothing was written.
+        """
+        if self._held is None:
+            return
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._refused.wait(), SEARCH_S)
+        if self.refusal:
+            raise StartError(self.refusal)
+        held, self._held = self._held, None
+        for seq, records in held:
+            self._write(seq, records)
+
+    def finish_start(self) -> None:
+        """Records that the node is ready.
+
+        Raises:
+            StartError: a member runs version 0.1.0.
+        """
+        if self.refusal:
+            raise StartError(self.refusal)
+        self._is_starting = False
