@@ -11,8 +11,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Self
 
+from crdtmesh.common.state_versions import state_version, versioned_url
 from crdtmesh.sdk.client.client import Client
 from crdtmesh.trial.local_node import LocalNode
+from crdtmesh.wire.payloads import JSON_TYPE_URL
 from tests.nursery.node import NurseryNode
 
 CASES: Final = Path(__file__).parents[2] / "sdks" / "conformance" / "cases.json"
@@ -131,8 +133,8 @@ async def run_case(program: Program, node: LocalNode, steps: list[dict[str, Any]
             is_over.set()
             expected = before + await counting
             _check({"gives": expected}, await _get(program, step["kept"]))
-        elif "schema" in step:
-            await _check_schema(node, step)
+        elif names := _NODE_STEPS.keys() & step.keys():
+            await _NODE_STEPS[names.pop()](node, step)
         elif "restart" in step or "stop" in step:
             await node.stop()
             if "restart" in step:
@@ -163,6 +165,33 @@ async def _check_schema(node: LocalNode, step: dict[str, Any]) -> None:
         if schema and "$ref" in schema:
             schema = schema["$defs"][schema["$ref"].rpartition("/")[2]]
         assert _has(schema, step[name]), (step, schema)
+
+
+async def _store(node: LocalNode, step: dict[str, Any]) -> None:
+    """Writes an actor's state, as another release would have."""
+    printed = {"@type": versioned_url(JSON_TYPE_URL, step["version"]), "value": step["value"]}
+    async with Client(node.grpc) as client:
+        await client.state.swap("conformance", step["store"], printed)
+
+
+async def _check_stored(node: LocalNode, step: dict[str, Any]) -> None:
+    async with Client(node.grpc) as client:
+        state = (await client.state.get("conformance", step["stored"])).value
+    assert step["value"] == state, (step, state)
+    assert step["version"] == state_version(state.type_url), (step, state.type_url)
+
+
+async def _check_held(node: LocalNode, step: dict[str, Any]) -> None:
+    """Waits until a durable call has failed for this reason, and checks that it is not a dead letter."""
+    async with Client(node.grpc) as client, asyncio.timeout(ANSWER_TIMEOUT_S):
+        calls = []
+        while not calls:
+            await asyncio.sleep(POLL_S)
+            calls = [call for call in await client.kept_calls() if step["held"] in call.reason]
+    assert "given up" != calls[0].phase, (step, calls)
+
+
+_NODE_STEPS = {"schema": _check_schema, "store": _store, "stored": _check_stored, "held": _check_held}
 
 
 def _has(found: Any, expected: Any) -> bool:

@@ -26,6 +26,7 @@ from crdtmesh.sdk import (
     Session,
     System,
     action,
+    evolves,
     listens,
     timer,
 )
@@ -66,6 +67,37 @@ for name, kind in {
 @dataclass
 class Lines:
     lines: list[str] = field(default_factory=list)
+
+
+@dataclass
+class BasketLine:
+    item: str
+    count: int | float
+
+
+@evolves(upcast=lambda _, stored: {"lines": stored.pop("rows"), **stored})
+@dataclass
+class BasketState:
+    lines: list[BasketLine] = field(default_factory=list)
+
+
+@system.actor("basket", state=BasketState)
+class Basket:
+    @action
+    def put(self, ctx: Context[BasketState], line: BasketLine) -> None:
+        ctx.state.lines.insert(0, line)
+
+    @action
+    def more(self, ctx: Context[BasketState], index: int) -> None:
+        ctx.state.lines[index].count += 1
+
+    @action
+    def spoil(self, ctx: Context[BasketState]) -> None:
+        ctx.state.lines[0].count = float("nan")
+
+    @action
+    def items(self, ctx: Context[BasketState]) -> list[str]:
+        return [line.item for line in ctx.state.lines]
 
 
 @system.actor("notes", state=Lines)

@@ -38,6 +38,29 @@ function replicated(name, State) {
   })
 }
 
+function rowsToLines({ rows, ...rest }) {
+  if (!rows) throw new Error('no rows')
+  return { lines: rows, ...rest }
+}
+
+const basket = actor(
+  'basket',
+  opaque(() => ({ lines: [] }), { upcast: rowsToLines }),
+  {
+    put(state, line) {
+      state.value.lines.unshift(line)
+    },
+    more(state, index) {
+      state.value.lines[index].count++
+    },
+    spoil(state) {
+      state.value.lines[0].count = Number.NaN
+    },
+    items: (state) => state.value.lines.map((line) => line.item),
+  },
+  { schemas: { put: { argument: { properties: { item: {}, count: {} }, additionalProperties: false } } } },
+)
+
 const notes = actor(
   'notes',
   opaque(() => ({ lines: [] })),
@@ -170,6 +193,7 @@ const host = await mesh.serve(
   SYSTEM,
   ...Object.entries(states).map(([name, State]) => replicated(name, State)),
   notes,
+  basket,
   clerk,
   bell,
   plain,

@@ -362,7 +362,7 @@ func main() {
 			return found
 		}),
 		replicated("flag", crdtmesh.EWFlag, func(s *crdtmesh.Flag) any { return s.Value() }),
-		notes(), clerk(), bell(), plain(), asker(), heard(), ticking())
+		notes(), basket(), clerk(), bell(), plain(), asker(), heard(), ticking())
 	if err != nil {
 		panic(err)
 	}
