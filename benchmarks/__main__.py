@@ -28,6 +28,7 @@ BENCHMARKS: Final = (
     "sdks",
     "kept_work",
     "growth",
+    "ageing",
     "many_actors",
     "spawn_http",
     "node_cores",

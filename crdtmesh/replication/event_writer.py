@@ -191,7 +191,9 @@ class EventWriter:
 
     def recent(self, system: str) -> RecentFrames:
         """Returns a system's recent PUSH messages, which are kept to detect two processes with one replica id."""
-        return self._recent.setdefault(system, RecentFrames())
+        if system not in self._recent:
+            self._recent[system] = RecentFrames()
+        return self._recent[system]
 
     # --- flushing
 

@@ -129,7 +129,8 @@ class Exchange:
             count += len(events)
             for event in events:
                 for part in event.parts:
-                    self._kernel.check_own_dots(shard, part.delta.context, source)
+                    if shard.has_unissued_dots(part.delta.context):
+                        self._kernel.check_own_dots(shard, part.delta.context, source)
                 if not shard.has_applied(event):
                     fresh.append((shard, event))
                 elif recent.is_forged(system.table, frame.message, number, event):
@@ -144,13 +145,9 @@ class Exchange:
             self._event_writer.add_to_relay(system.name, push.sections, len(frame.message), source)
         if not fresh:
             return
-        if self._systems.is_compacting and push_order.has_gap(fresh):
-            ready, early = push_order.split_early(fresh)
-            if early:
-                self._apply_part(system, push.clock, ready)
-                for shard, event in early:
-                    self._repairer.request_soon(source, shard, event.dots)
-                return
+        may_be_early = self._systems.is_compacting and push_order.has_gap(fresh)
+        if may_be_early and self._skips_early(source, system, push.clock, fresh):
+            return
         recent.remember(frame.message, push.sections)
         self._event_writer.log_push(frame.message, system.name, [event for _, event in fresh])
         size_bytes = len(frame.message) * len(fresh) // count
@@ -225,10 +222,17 @@ class Exchange:
 
     # --- internals
 
+    def _skips_early(self, source: str, system: System, clock: int, events: Sequence[tuple[Shard, Event]]) -> bool:
+        """If some events of a push came too early (`push_order`), applies only the others and returns True."""
+        ready, early = push_order.split_early(events)
+        if early and ready:
+            self._apply_part(system, clock, ready)
+        for shard, event in early:
+            self._repairer.request_soon(source, shard, event.dots)
+        return bool(early)
+
     def _apply_part(self, system: System, clock: int, events: Sequence[tuple[Shard, Event]]) -> None:
         """Logs and applies some events of a push. They are encoded again, so that a replay skips the others too."""
-        if not events:
-            return
         sections: dict[int, list[Event]] = {}
         for shard, event in events:
             sections.setdefault(shard.number, []).append(event)

@@ -25,6 +25,7 @@ from simulations.planted.outbox_calls import PLANTED as PLANTED_OUTBOX_CALLS
 from simulations.planted.patching import Patch
 from simulations.planted.projections import PLANTED as PLANTED_PROJECTIONS
 from simulations.planted.replication import PLANTED, Focus, Planted
+from simulations.planted.restarts import PLANTED as PLANTED_RESTARTS
 from simulations.planted.state import PLANTED as PLANTED_STATE
 from simulations.planted.stock import PLANTED as PLANTED_STOCK
 from simulations.planted.stops import PLANTED as PLANTED_STOPS
@@ -59,6 +60,7 @@ BUGS: Final = (
     *PLANTED_AGREEMENT,
     *PLANTED_BOOTSTRAP,
     *PLANTED_HANDOVERS,
+    *PLANTED_RESTARTS,
 )
 """All that can be planted."""
 

@@ -80,6 +80,7 @@ def test_bounded_counter_never_oversells_and_ends_with_one_row_for_each_machine(
                     one.state.join(other.state)
         held = BOUNDED_COUNTER.held(one.store, one.runs[-1])
         assert BOUNDED_COUNTER.rights(dict(one.store)).get(one.runs[-1], 0) == held
+        assert BOUNDED_COUNTER.rights(dict(one.store)) == BOUNDED_COUNTER.rights(one.store)
         assert held <= owned[one]
     for machine in machines * 4:
         machine.reclaim()

@@ -83,6 +83,8 @@ class CausalContext:
 
     def rebase(self, base: Base) -> None:
         """Expresses the same dots against the newest version of a base, unless most of its dots are missing here."""
+        if self.base is base:
+            return
         if self.base is not None:
             self.base, self.bounds, self.holes = against_newest(self.base, self.bounds, self.holes)
         elif base.count and 2 * len(self.bounds) >= len(base.bounds):

@@ -166,7 +166,7 @@ class BoundedCounter(DotFunType[Sums]):
             _, created, spent, transfers = row
         if amount == 0 and not ended:  # a repeated claim only folds
             return None
-        if max(created, spent, *(each for _, each in transfers)) > SUM_MAX or len(transfers) > RECEIVERS_MAX:
+        if max(created, spent, *dict(transfers).values()) > SUM_MAX or len(transfers) > RECEIVERS_MAX:
             raise InvalidOperation(
                 f"the sums of one replica must stay below 2**47 and its receivers within {RECEIVERS_MAX}; "
                 f"{operation.name} on another node, or after a restart"
@@ -213,9 +213,16 @@ class BoundedCounter(DotFunType[Sums]):
         An amount is negative only if the store lacks operations that a decrement relied on, or if a replica continued
         to spend rights that were reclaimed.
         """
-        rows = slots(store).values()
-        claims = _summary(store)[0] if type(store) is Totals else Claims(rows)
-        return dict(sorted(balances(rows, claims).items()))
+        if type(store) is not Totals:
+            rows = slots(store).values()
+            return dict(sorted(balances(rows, Claims(rows)).items()))
+        claims, earlier = _summary(store)
+        rights = earlier.copy()
+        for before, after in store.changes():
+            replaced = balances([before], claims)
+            for holder, amount in balances([after], claims).items():
+                rights[holder] += amount - replaced[holder]
+        return rights
 
     def holder(self, store: BoundedStore, replica_id: bytes) -> bytes:
         """Returns the replica that has reclaimed the rights of this replica, or else that replica itself."""
@@ -278,7 +285,7 @@ def _summary(store: Totals) -> tuple[Claims, dict[bytes, int]]:
     snapshot = store.snapshot()
     if snapshot.summary is None:
         claims = Claims(snapshot.payloads.values())
-        snapshot.summary = claims, balances(snapshot.payloads.values(), claims)
+        snapshot.summary = claims, dict(sorted(balances(snapshot.payloads.values(), claims).items()))
     claims, rights = snapshot.summary
     if all(has_same_claims(before, after, claims) for before, after in store.changes()):
         return claims, rights

@@ -9,12 +9,13 @@ count them twice:
 Such a delta is left to anti-entropy, which sends all missing changes of an entry together.
 """
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final
 
 from crdtmesh.crdts import registry
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.replication.state.events import Event, covers
+from crdtmesh.replication.state.events import Event
 from crdtmesh.replication.state.shard import Shard
 
 _WITH_TOTALS: Final = {"BoundedCounter", "GCounter", "ORMap", "PNCounter", "PNCounterMap", "RWMap"}
@@ -26,15 +27,19 @@ ShardEvent = tuple[Shard, Event]
 
 
 def has_gap(events: Sequence[ShardEvent]) -> bool:
-    """Returns whether a counter's delta supersedes a dot that is not applied. If not, `split_early` finds nothing."""
+    """Returns False if the counters' deltas supersede only applied dots of live runs, so that none is early."""
     for shard, (first, last, parts) in events:
         for name, _, delta in parts:
             if name.type_name in _WITHOUT_TOTALS:
                 continue
             bounds = delta.context.bounds
+            applied = shard.applied.bounds
             for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
                 end = first if first < stop <= last + 1 else stop
-                if start < end and not covers(shard.applied, start, end - 1):
+                if start >= end:
+                    continue
+                at = bisect_right(applied, start)
+                if not at & 1 or applied[at] < end:
                     return True
     return False
 

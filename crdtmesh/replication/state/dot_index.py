@@ -28,10 +28,11 @@ class _Origin:
 class DotIndex:
     """A map from dot to entry number, stored as dot ranges."""
 
-    __slots__ = ("_origins",)
+    __slots__ = ("_count", "_origins")
 
     def __init__(self) -> None:
         self._origins: dict[int, _Origin] = {}
+        self._count = 0
 
     def add(self, replica: int, first: int, last: int, number: int) -> None:
         """Assigns the dots `first..last` of a replica to an entry. Dots that are already assigned do not change.
@@ -49,6 +50,7 @@ class DotIndex:
                 origin.firsts.append(first)
                 lasts.append(last)
                 origin.numbers.append(number)
+                self._count += 1
             return
         position = bisect_left(lasts, first)
         while first <= last:
@@ -58,6 +60,7 @@ class DotIndex:
                 origin.firsts.insert(position, first)
                 lasts.insert(position, end)
                 origin.numbers.insert(position, number)
+                self._count += 1
                 first = end + 1
             else:
                 first = lasts[position] + 1
@@ -104,6 +107,7 @@ class DotIndex:
             origin.firsts[count] = last + 1
             dropped.pop()
         del origin.firsts[:count], origin.lasts[:count], origin.numbers[:count]
+        self._count -= count
         if not origin.firsts:
             del self._origins[replica]
         return dropped
@@ -118,4 +122,4 @@ class DotIndex:
 
     def __len__(self) -> int:
         """Returns the number of dot ranges of all replicas."""
-        return sum(len(origin.firsts) for origin in self._origins.values())
+        return self._count

@@ -333,7 +333,7 @@ class Shard:
         """Returns True if a context contains dots of our own replica id that this node never issued."""
         following = self.mutation.next
         if context.base is not None:
-            return context.greatest(self.mutation.replica) >= following & N_MAX
+            return bool(context.among([following, (following | N_MAX) + 1]))
         at = bisect_right(context.bounds, following | N_MAX)
         return at & 1 == 1 or (at > 0 and context.bounds[at - 1] > following)
 
