@@ -116,13 +116,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             continue
         item.add_marker(pytest.mark.e2e)
         if inspect.iscoroutinefunction(item.obj):
-            item.obj = _bounded(item.obj)
+            item.obj = _bounded(item.obj, getattr(item.module, "TEST_TIMEOUT_S", TEST_TIMEOUT_S))
 
 
-def _bounded(test: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
+def _bounded(test: Callable[..., Awaitable[None]], timeout_s: float) -> Callable[..., Awaitable[None]]:
     @functools.wraps(test)
     async def run(*arguments: Any, **fixtures: Any) -> None:
-        async with asyncio.timeout(TEST_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             await test(*arguments, **fixtures)
 
     return run

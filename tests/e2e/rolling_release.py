@@ -5,6 +5,8 @@ from tests.e2e.cli import eventually
 from tests.e2e.conftest import linked
 from tests.e2e.releases import Load, deploy, named
 
+TEST_TIMEOUT_S = 900.0
+
 
 async def test_releases_lose_nothing_when_they_are_deployed_and_rolled_back_under_load(nodes):
     a = await nodes.start("a", "--actors", named("first"))

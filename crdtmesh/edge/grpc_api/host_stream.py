@@ -90,7 +90,10 @@ class HostStream:
         try:
             self._schemas.tell(first.register.actor_system.name, first.schemas)
             run = self._engine.replica.replica_id.hex()
-            await self._context.write(actors_pb2.TurnBatch(registered=accepted(), node=run, knows_renames=True))
+            aliases = self._engine.runtime.instances.aliases.encoded()
+            await self._context.write(
+                actors_pb2.TurnBatch(registered=accepted(), node=run, knows_renames=True, aliases=aliases)
+            )
             async with companion(self._pump.run()), companion(self._announce_shutdown()):
                 if (pause := self._take(host, first)) is not None:
                     await pause

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
@@ -60,15 +60,16 @@ def _refusals(runtime: Runtime, declared: Sequence[ActorDefinition]) -> Iterator
 
 def _states(engine: Engine, system: str, names: HostNames) -> Iterator[StoredItem | None]:
     """Yields an item for each entry of a system, or None if the entry is not an actor's state."""
+    stateful = {definition.address for definition in names.definitions if definition.is_stateful}
     after = ("", "")
     while keys := [view.key for view in islice(engine.replica.entries(system, "", after), PAGE_ITEMS)]:
         after = keys[-1].key, keys[-1].type_name
         for key in keys:
             view = engine.replica.read(key)
-            yield None if view is None else _state(engine, view, names)
+            yield None if view is None else _state(engine, view, names, stateful)
 
 
-def _state(engine: Engine, view: EntryView, names: HostNames) -> StoredItem | None:
+def _state(engine: Engine, view: EntryView, names: HostNames, stateful: Collection[ActorAddress]) -> StoredItem | None:
     system, key, type_name = view.key
     actor, instances = address_of(system, key), engine.runtime.instances
     item = StoredItem(kind="state", actor=_id(names.actor(actor)))
@@ -79,9 +80,8 @@ def _state(engine: Engine, view: EntryView, names: HostNames) -> StoredItem | No
     running = instances.described(actor)
     if running is None:
         has_opaque_state = type_name != OPAQUE_TYPE and OPAQUE_TYPE in engine.replica.types_of(system, key)
-        is_state = not has_opaque_state and (
-            instances.is_recorded(actor) or instances.remote_offers.ever_offered(actor)
-        )
+        is_actor = actor in stateful or instances.is_recorded(actor) or instances.remote_offers.ever_offered(actor)
+        is_state = is_actor and not has_opaque_state
     else:
         is_state = running.state_type == STATE_TYPE_PREFIX + type_name
     item.data_type = type_name

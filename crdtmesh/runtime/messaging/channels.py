@@ -99,7 +99,10 @@ class Channels:
         found = self._groups.get(Topic(system, topic))
         if found is None:
             found = self._groups[Topic(system, topic)] = self._groups_of(Topic(system, topic))
-        return list(dict.fromkeys(Group(group.actor, action) for group in found)) if action else found
+        if not action:
+            return found
+        aliases = self._instances.aliases
+        return list(dict.fromkeys(Group(group.actor, aliases.action(group.actor, action)) for group in found))
 
     def _groups_of(self, topic: Topic) -> list[Group]:
         stored = [*self.durable.of_topic(topic), *self._instances_of(topic)]

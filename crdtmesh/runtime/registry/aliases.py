@@ -84,6 +84,10 @@ class Aliases:
         stored = self.actor(named)
         return key if stored == named else state_key(stored)
 
+    def encoded(self) -> dict[str, str]:
+        """Returns the aliases with the keys of the stored map."""
+        return {INSTANCE_SEPARATOR.join(alias): stored for alias, stored in self.stored.items()}
+
     def all_names(self, name: Alias) -> list[str]:
         """Returns all names of an actor or action, starting with the stored name."""
         stored = self.stored.get(name, name.name)

@@ -20,7 +20,8 @@ from crdtmesh.runtime.work_counts import WorkCount
 ALIASES_MAX: Final = 2_048
 """The most aliases in a mesh. Each consists of four names of up to 256 bytes, and all must fit into one entry."""
 
-_CALLED_BY_NAME: Final = frozenset({*INIT_ACTIONS, RESOLVE_ACTION})
+# The node calls these actions because of their names, which an alias would hide.
+_CALLED_BY_NAME: Final = frozenset({*INIT_ACTIONS, RESOLVE_ACTION, "receive"})
 
 
 class RenamePlan(NamedTuple):

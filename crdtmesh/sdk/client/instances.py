@@ -11,10 +11,11 @@ from crdtmesh.sdk.transport.unary import Unary
 async def instances_of(unary: Unary, system: str, parent: str, timeout: float | None) -> list[ActorRef]:  # noqa: ASYNC109 - travels to the node
     """Returns the instances that match `system` and `parent`. An empty string matches all."""
     state, scope = StateClient(unary), f"{system}{INSTANCE_SEPARATOR}" if system else ""
-    aliases: dict[str, str] = {}
+    aliases: dict[str, object] = {}
     if parent:  # the instances of a renamed template are recorded under its first name
         async for entry in state.list(MESH_SYSTEM, ALIASES_KEY, timeout=timeout):
-            aliases.update(entry.value)
+            if isinstance(entry.value, dict):
+                aliases.update(entry.value)
     found: set[ActorRef] = set()
     for prefix in (SPAWNED_PREFIX, NAMESAKE_PREFIX):
         async for entry in state.list(MESH_SYSTEM, prefix + scope, page_size=1_000, timeout=timeout):

@@ -1065,7 +1065,11 @@ type TurnBatch struct {
 	// Durable calls and messages that the node wants back. Fail those that have not started with `is_returned`.
 	Recalled []uint64 `protobuf:"varint,18,rep,packed,name=recalled,proto3" json:"recalled,omitempty"`
 	// With `registered`: the node has applied the tag `crdtmesh.was`. A host that renames something must not run without it.
-	KnowsRenames  bool `protobuf:"varint,20,opt,name=knows_renames,json=knowsRenames,proto3" json:"knows_renames,omitempty"`
+	KnowsRenames bool `protobuf:"varint,20,opt,name=knows_renames,json=knowsRenames,proto3" json:"knows_renames,omitempty"`
+	// With `registered`: the stored name for each new name from `crdtmesh.was`. The key is the system, the stored name of
+	// an action's actor (empty for an actor) and the new name, separated by U+001F. Hosts derive operation ids from stored
+	// names, so that a turn which another release retries repeats the same ids.
+	Aliases       map[string]string `protobuf:"bytes,21,rep,name=aliases,proto3" json:"aliases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,6 +1235,13 @@ func (x *TurnBatch) GetKnowsRenames() bool {
 		return x.KnowsRenames
 	}
 	return false
+}
+
+func (x *TurnBatch) GetAliases() map[string]string {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
 }
 
 type TurnExtra struct {
@@ -3955,7 +3966,7 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\bis_final\x18\x06 \x01(\bR\aisFinal\x12\x1f\n" +
 	"\vis_returned\x18\f \x01(\bR\n" +
 	"isReturned\x12#\n" +
-	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xf5\x04\n" +
+	"\ris_unreadable\x18\a \x01(\bR\fisUnreadable\"\xf0\x05\n" +
 	"\tTurnBatch\x12;\n" +
 	"\n" +
 	"registered\x18\x01 \x01(\v2\x1b.spawn.RegistrationResponseR\n" +
@@ -3980,7 +3991,11 @@ const file_crdtmesh_v1_actors_proto_rawDesc = "" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12#\n" +
 	"\rshutting_down\x18\x11 \x01(\bR\fshuttingDown\x12\x1a\n" +
 	"\brecalled\x18\x12 \x03(\x04R\brecalled\x12#\n" +
-	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\"\xea\x01\n" +
+	"\rknows_renames\x18\x14 \x01(\bR\fknowsRenames\x12=\n" +
+	"\aaliases\x18\x15 \x03(\v2#.crdtmesh.v1.TurnBatch.AliasesEntryR\aaliases\x1a:\n" +
+	"\fAliasesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x01\n" +
 	"\tTurnExtra\x12\x12\n" +
 	"\x04turn\x18\x01 \x01(\x04R\x04turn\x12@\n" +
 	"\bmetadata\x18\x02 \x03(\v2$.crdtmesh.v1.TurnExtra.MetadataEntryR\bmetadata\x12-\n" +
@@ -4222,7 +4237,7 @@ func file_crdtmesh_v1_actors_proto_rawDescGZIP() []byte {
 	return file_crdtmesh_v1_actors_proto_rawDescData
 }
 
-var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_crdtmesh_v1_actors_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*Binding)(nil),                    // 0: crdtmesh.v1.Binding
 	(*CallBatch)(nil),                  // 1: crdtmesh.v1.CallBatch
@@ -4275,154 +4290,156 @@ var file_crdtmesh_v1_actors_proto_goTypes = []any{
 	(*ListCallsResponse)(nil),          // 48: crdtmesh.v1.ListCallsResponse
 	(*OpenCall)(nil),                   // 49: crdtmesh.v1.OpenCall
 	nil,                                // 50: crdtmesh.v1.CallExtra.MetadataEntry
-	nil,                                // 51: crdtmesh.v1.TurnExtra.MetadataEntry
-	nil,                                // 52: crdtmesh.v1.StreamItem.HeadersEntry
-	nil,                                // 53: crdtmesh.v1.StreamItem.TrailersEntry
-	nil,                                // 54: crdtmesh.v1.RefusalInfo.MetadataEntry
-	(*ActorId)(nil),                    // 55: spawn.actors.ActorId
-	(ErrorCode)(0),                     // 56: crdtmesh.v1.ErrorCode
-	(Outcome)(0),                       // 57: crdtmesh.v1.Outcome
-	(*RegistrationRequest)(nil),        // 58: spawn.RegistrationRequest
-	(*ActorState)(nil),                 // 59: spawn.actors.ActorState
-	(*Workflow)(nil),                   // 60: spawn.Workflow
-	(*anypb.Any)(nil),                  // 61: google.protobuf.Any
-	(*RegistrationResponse)(nil),       // 62: spawn.RegistrationResponse
-	(*Value)(nil),                      // 63: crdtmesh.v1.Value
-	(*Data)(nil),                       // 64: crdtmesh.v1.Data
-	(*SpawnRequest)(nil),               // 65: spawn.SpawnRequest
-	(*InvocationRequest)(nil),          // 66: spawn.InvocationRequest
-	(*ListKeptCallsRequest)(nil),       // 67: crdtmesh.v1.ListKeptCallsRequest
-	(*KeptCallIds)(nil),                // 68: crdtmesh.v1.KeptCallIds
-	(*CancelCallRequest)(nil),          // 69: crdtmesh.v1.CancelCallRequest
-	(*ScheduleRequest)(nil),            // 70: crdtmesh.v1.ScheduleRequest
-	(*SpawnResponse)(nil),              // 71: spawn.SpawnResponse
-	(*InvocationResponse)(nil),         // 72: spawn.InvocationResponse
-	(*ListKeptCallsResponse)(nil),      // 73: crdtmesh.v1.ListKeptCallsResponse
-	(*KeptCallsChanged)(nil),           // 74: crdtmesh.v1.KeptCallsChanged
-	(*CancelCallResponse)(nil),         // 75: crdtmesh.v1.CancelCallResponse
-	(*ScheduleResponse)(nil),           // 76: crdtmesh.v1.ScheduleResponse
+	nil,                                // 51: crdtmesh.v1.TurnBatch.AliasesEntry
+	nil,                                // 52: crdtmesh.v1.TurnExtra.MetadataEntry
+	nil,                                // 53: crdtmesh.v1.StreamItem.HeadersEntry
+	nil,                                // 54: crdtmesh.v1.StreamItem.TrailersEntry
+	nil,                                // 55: crdtmesh.v1.RefusalInfo.MetadataEntry
+	(*ActorId)(nil),                    // 56: spawn.actors.ActorId
+	(ErrorCode)(0),                     // 57: crdtmesh.v1.ErrorCode
+	(Outcome)(0),                       // 58: crdtmesh.v1.Outcome
+	(*RegistrationRequest)(nil),        // 59: spawn.RegistrationRequest
+	(*ActorState)(nil),                 // 60: spawn.actors.ActorState
+	(*Workflow)(nil),                   // 61: spawn.Workflow
+	(*anypb.Any)(nil),                  // 62: google.protobuf.Any
+	(*RegistrationResponse)(nil),       // 63: spawn.RegistrationResponse
+	(*Value)(nil),                      // 64: crdtmesh.v1.Value
+	(*Data)(nil),                       // 65: crdtmesh.v1.Data
+	(*SpawnRequest)(nil),               // 66: spawn.SpawnRequest
+	(*InvocationRequest)(nil),          // 67: spawn.InvocationRequest
+	(*ListKeptCallsRequest)(nil),       // 68: crdtmesh.v1.ListKeptCallsRequest
+	(*KeptCallIds)(nil),                // 69: crdtmesh.v1.KeptCallIds
+	(*CancelCallRequest)(nil),          // 70: crdtmesh.v1.CancelCallRequest
+	(*ScheduleRequest)(nil),            // 71: crdtmesh.v1.ScheduleRequest
+	(*SpawnResponse)(nil),              // 72: spawn.SpawnResponse
+	(*InvocationResponse)(nil),         // 73: spawn.InvocationResponse
+	(*ListKeptCallsResponse)(nil),      // 74: crdtmesh.v1.ListKeptCallsResponse
+	(*KeptCallsChanged)(nil),           // 75: crdtmesh.v1.KeptCallsChanged
+	(*CancelCallResponse)(nil),         // 76: crdtmesh.v1.CancelCallResponse
+	(*ScheduleResponse)(nil),           // 77: crdtmesh.v1.ScheduleResponse
 }
 var file_crdtmesh_v1_actors_proto_depIdxs = []int32{
-	55, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
+	56, // 0: crdtmesh.v1.Binding.actor:type_name -> spawn.actors.ActorId
 	0,  // 1: crdtmesh.v1.CallBatch.bindings:type_name -> crdtmesh.v1.Binding
 	2,  // 2: crdtmesh.v1.CallBatch.extras:type_name -> crdtmesh.v1.CallExtra
 	50, // 3: crdtmesh.v1.CallExtra.metadata:type_name -> crdtmesh.v1.CallExtra.MetadataEntry
-	55, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
+	56, // 4: crdtmesh.v1.CallExtra.caller:type_name -> spawn.actors.ActorId
 	0,  // 5: crdtmesh.v1.ReplyBatch.bindings:type_name -> crdtmesh.v1.Binding
 	4,  // 6: crdtmesh.v1.ReplyBatch.failures:type_name -> crdtmesh.v1.CallFailure
-	56, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
-	57, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
-	58, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
+	57, // 7: crdtmesh.v1.CallFailure.code:type_name -> crdtmesh.v1.ErrorCode
+	58, // 8: crdtmesh.v1.CallFailure.outcome:type_name -> crdtmesh.v1.Outcome
+	59, // 9: crdtmesh.v1.HostBatch.register:type_name -> spawn.RegistrationRequest
 	0,  // 10: crdtmesh.v1.HostBatch.bindings:type_name -> crdtmesh.v1.Binding
 	10, // 11: crdtmesh.v1.HostBatch.failures:type_name -> crdtmesh.v1.TurnFailure
 	7,  // 12: crdtmesh.v1.HostBatch.effects:type_name -> crdtmesh.v1.TurnEffects
 	6,  // 13: crdtmesh.v1.HostBatch.schemas:type_name -> crdtmesh.v1.ActionSchema
 	28, // 14: crdtmesh.v1.HostBatch.steps:type_name -> crdtmesh.v1.JobStep
-	59, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
-	60, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
+	60, // 15: crdtmesh.v1.TurnEffects.state:type_name -> spawn.actors.ActorState
+	61, // 16: crdtmesh.v1.TurnEffects.workflow:type_name -> spawn.Workflow
 	8,  // 17: crdtmesh.v1.TurnEffects.events:type_name -> crdtmesh.v1.EmittedEvent
 	9,  // 18: crdtmesh.v1.TurnEffects.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	61, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
-	61, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
-	62, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
+	62, // 19: crdtmesh.v1.EmittedEvent.value:type_name -> google.protobuf.Any
+	62, // 20: crdtmesh.v1.HistoryBeginning.state:type_name -> google.protobuf.Any
+	63, // 21: crdtmesh.v1.TurnBatch.registered:type_name -> spawn.RegistrationResponse
 	0,  // 22: crdtmesh.v1.TurnBatch.bindings:type_name -> crdtmesh.v1.Binding
 	13, // 23: crdtmesh.v1.TurnBatch.states:type_name -> crdtmesh.v1.StateUpdate
 	12, // 24: crdtmesh.v1.TurnBatch.extras:type_name -> crdtmesh.v1.TurnExtra
-	51, // 25: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
-	55, // 26: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
-	63, // 27: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
-	14, // 28: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
-	59, // 29: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
-	64, // 30: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
-	64, // 31: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
-	61, // 32: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
-	61, // 33: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
-	52, // 34: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
-	53, // 35: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
-	16, // 36: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
-	57, // 37: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
-	61, // 38: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
-	54, // 39: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
-	55, // 40: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
-	55, // 41: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
-	61, // 42: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
-	55, // 43: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
-	26, // 44: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
-	55, // 45: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
-	27, // 46: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
-	6,  // 47: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
-	55, // 48: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
-	61, // 49: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
-	4,  // 50: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
-	55, // 51: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
-	55, // 52: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
-	35, // 53: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
-	9,  // 54: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
-	61, // 55: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
-	61, // 56: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
-	39, // 57: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
-	61, // 58: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
-	61, // 59: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
-	55, // 60: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
-	40, // 61: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
-	46, // 62: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
-	55, // 63: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
-	61, // 64: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
-	49, // 65: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
-	55, // 66: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
-	58, // 67: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
-	65, // 68: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
-	66, // 69: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
-	18, // 70: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
-	20, // 71: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
-	22, // 72: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
-	36, // 73: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
-	38, // 74: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
-	41, // 75: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
-	43, // 76: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
-	66, // 77: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
-	1,  // 78: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
-	24, // 79: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
-	33, // 80: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
-	31, // 81: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
-	29, // 82: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
-	47, // 83: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
-	67, // 84: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
-	68, // 85: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
-	68, // 86: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
-	69, // 87: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
-	70, // 88: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
-	58, // 89: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
-	5,  // 90: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
-	62, // 91: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
-	71, // 92: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
-	72, // 93: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
-	19, // 94: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
-	21, // 95: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
-	23, // 96: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
-	37, // 97: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
-	40, // 98: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
-	42, // 99: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
-	44, // 100: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
-	72, // 101: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
-	3,  // 102: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
-	25, // 103: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
-	34, // 104: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
-	32, // 105: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
-	30, // 106: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
-	48, // 107: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
-	73, // 108: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
-	74, // 109: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	74, // 110: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
-	75, // 111: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
-	76, // 112: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
-	45, // 113: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
-	11, // 114: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
-	91, // [91:115] is the sub-list for method output_type
-	67, // [67:91] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	51, // 25: crdtmesh.v1.TurnBatch.aliases:type_name -> crdtmesh.v1.TurnBatch.AliasesEntry
+	52, // 26: crdtmesh.v1.TurnExtra.metadata:type_name -> crdtmesh.v1.TurnExtra.MetadataEntry
+	56, // 27: crdtmesh.v1.TurnExtra.caller:type_name -> spawn.actors.ActorId
+	64, // 28: crdtmesh.v1.StateUpdate.value:type_name -> crdtmesh.v1.Value
+	14, // 29: crdtmesh.v1.StateUpdate.set:type_name -> crdtmesh.v1.SetChange
+	60, // 30: crdtmesh.v1.StateUpdate.opaque:type_name -> spawn.actors.ActorState
+	65, // 31: crdtmesh.v1.SetChange.added:type_name -> crdtmesh.v1.Data
+	65, // 32: crdtmesh.v1.SetChange.removed:type_name -> crdtmesh.v1.Data
+	62, // 33: crdtmesh.v1.StreamItem.value:type_name -> google.protobuf.Any
+	62, // 34: crdtmesh.v1.StreamItem.more:type_name -> google.protobuf.Any
+	53, // 35: crdtmesh.v1.StreamItem.headers:type_name -> crdtmesh.v1.StreamItem.HeadersEntry
+	54, // 36: crdtmesh.v1.StreamItem.trailers:type_name -> crdtmesh.v1.StreamItem.TrailersEntry
+	16, // 37: crdtmesh.v1.StreamItem.status:type_name -> crdtmesh.v1.CallStatus
+	58, // 38: crdtmesh.v1.StreamItem.outcome:type_name -> crdtmesh.v1.Outcome
+	62, // 39: crdtmesh.v1.CallStatus.details:type_name -> google.protobuf.Any
+	55, // 40: crdtmesh.v1.RefusalInfo.metadata:type_name -> crdtmesh.v1.RefusalInfo.MetadataEntry
+	56, // 41: crdtmesh.v1.DeleteActorsRequest.actors:type_name -> spawn.actors.ActorId
+	56, // 42: crdtmesh.v1.StopActorsRequest.actors:type_name -> spawn.actors.ActorId
+	62, // 43: crdtmesh.v1.ChannelMessage.value:type_name -> google.protobuf.Any
+	56, // 44: crdtmesh.v1.ChannelMessage.publisher:type_name -> spawn.actors.ActorId
+	26, // 45: crdtmesh.v1.ListActorsResponse.actors:type_name -> crdtmesh.v1.ActorInfo
+	56, // 46: crdtmesh.v1.ActorInfo.id:type_name -> spawn.actors.ActorId
+	27, // 47: crdtmesh.v1.ActorInfo.times:type_name -> crdtmesh.v1.ActionTimes
+	6,  // 48: crdtmesh.v1.ActorInfo.schemas:type_name -> crdtmesh.v1.ActionSchema
+	56, // 49: crdtmesh.v1.JobState.actor:type_name -> spawn.actors.ActorId
+	62, // 50: crdtmesh.v1.JobState.answer:type_name -> google.protobuf.Any
+	4,  // 51: crdtmesh.v1.JobState.failure:type_name -> crdtmesh.v1.CallFailure
+	56, // 52: crdtmesh.v1.RebuildRequest.actor:type_name -> spawn.actors.ActorId
+	56, // 53: crdtmesh.v1.HistoryRequest.actor:type_name -> spawn.actors.ActorId
+	35, // 54: crdtmesh.v1.HistoryResponse.events:type_name -> crdtmesh.v1.HistoryEvent
+	9,  // 55: crdtmesh.v1.HistoryResponse.beginning:type_name -> crdtmesh.v1.HistoryBeginning
+	62, // 56: crdtmesh.v1.HistoryEvent.value:type_name -> google.protobuf.Any
+	62, // 57: crdtmesh.v1.PublishRequest.value:type_name -> google.protobuf.Any
+	39, // 58: crdtmesh.v1.ConsumeBatch.taken:type_name -> crdtmesh.v1.Taken
+	62, // 59: crdtmesh.v1.Taken.answer:type_name -> google.protobuf.Any
+	62, // 60: crdtmesh.v1.KeptMessage.value:type_name -> google.protobuf.Any
+	56, // 61: crdtmesh.v1.KeptMessage.publisher:type_name -> spawn.actors.ActorId
+	40, // 62: crdtmesh.v1.KeptMessage.more:type_name -> crdtmesh.v1.KeptMessage
+	46, // 63: crdtmesh.v1.ReleasePage.items:type_name -> crdtmesh.v1.StoredItem
+	56, // 64: crdtmesh.v1.StoredItem.actor:type_name -> spawn.actors.ActorId
+	62, // 65: crdtmesh.v1.StoredItem.value:type_name -> google.protobuf.Any
+	49, // 66: crdtmesh.v1.ListCallsResponse.calls:type_name -> crdtmesh.v1.OpenCall
+	56, // 67: crdtmesh.v1.OpenCall.actor:type_name -> spawn.actors.ActorId
+	59, // 68: crdtmesh.v1.Actors.Register:input_type -> spawn.RegistrationRequest
+	66, // 69: crdtmesh.v1.Actors.Spawn:input_type -> spawn.SpawnRequest
+	67, // 70: crdtmesh.v1.Actors.Watch:input_type -> spawn.InvocationRequest
+	18, // 71: crdtmesh.v1.Actors.Delete:input_type -> crdtmesh.v1.DeleteActorsRequest
+	20, // 72: crdtmesh.v1.Actors.Stop:input_type -> crdtmesh.v1.StopActorsRequest
+	22, // 73: crdtmesh.v1.Actors.Subscribe:input_type -> crdtmesh.v1.SubscribeRequest
+	36, // 74: crdtmesh.v1.Actors.Publish:input_type -> crdtmesh.v1.PublishRequest
+	38, // 75: crdtmesh.v1.Actors.Consume:input_type -> crdtmesh.v1.ConsumeBatch
+	41, // 76: crdtmesh.v1.Actors.CreateSubscription:input_type -> crdtmesh.v1.CreateSubscriptionRequest
+	43, // 77: crdtmesh.v1.Actors.Unsubscribe:input_type -> crdtmesh.v1.UnsubscribeRequest
+	67, // 78: crdtmesh.v1.Actors.Invoke:input_type -> spawn.InvocationRequest
+	1,  // 79: crdtmesh.v1.Actors.InvokeStream:input_type -> crdtmesh.v1.CallBatch
+	24, // 80: crdtmesh.v1.Actors.List:input_type -> crdtmesh.v1.ListActorsRequest
+	33, // 81: crdtmesh.v1.Actors.History:input_type -> crdtmesh.v1.HistoryRequest
+	31, // 82: crdtmesh.v1.Actors.RebuildProjection:input_type -> crdtmesh.v1.RebuildRequest
+	29, // 83: crdtmesh.v1.Actors.Job:input_type -> crdtmesh.v1.JobRequest
+	47, // 84: crdtmesh.v1.Actors.Calls:input_type -> crdtmesh.v1.ListCallsRequest
+	68, // 85: crdtmesh.v1.Actors.KeptCalls:input_type -> crdtmesh.v1.ListKeptCallsRequest
+	69, // 86: crdtmesh.v1.Actors.RetryCalls:input_type -> crdtmesh.v1.KeptCallIds
+	69, // 87: crdtmesh.v1.Actors.DropCalls:input_type -> crdtmesh.v1.KeptCallIds
+	70, // 88: crdtmesh.v1.Actors.CancelCall:input_type -> crdtmesh.v1.CancelCallRequest
+	71, // 89: crdtmesh.v1.Actors.Schedule:input_type -> crdtmesh.v1.ScheduleRequest
+	59, // 90: crdtmesh.v1.Actors.CheckRelease:input_type -> spawn.RegistrationRequest
+	5,  // 91: crdtmesh.v1.ActorHost.Connect:input_type -> crdtmesh.v1.HostBatch
+	63, // 92: crdtmesh.v1.Actors.Register:output_type -> spawn.RegistrationResponse
+	72, // 93: crdtmesh.v1.Actors.Spawn:output_type -> spawn.SpawnResponse
+	73, // 94: crdtmesh.v1.Actors.Watch:output_type -> spawn.InvocationResponse
+	19, // 95: crdtmesh.v1.Actors.Delete:output_type -> crdtmesh.v1.DeleteActorsResponse
+	21, // 96: crdtmesh.v1.Actors.Stop:output_type -> crdtmesh.v1.StopActorsResponse
+	23, // 97: crdtmesh.v1.Actors.Subscribe:output_type -> crdtmesh.v1.ChannelMessage
+	37, // 98: crdtmesh.v1.Actors.Publish:output_type -> crdtmesh.v1.PublishResponse
+	40, // 99: crdtmesh.v1.Actors.Consume:output_type -> crdtmesh.v1.KeptMessage
+	42, // 100: crdtmesh.v1.Actors.CreateSubscription:output_type -> crdtmesh.v1.CreateSubscriptionResponse
+	44, // 101: crdtmesh.v1.Actors.Unsubscribe:output_type -> crdtmesh.v1.UnsubscribeResponse
+	73, // 102: crdtmesh.v1.Actors.Invoke:output_type -> spawn.InvocationResponse
+	3,  // 103: crdtmesh.v1.Actors.InvokeStream:output_type -> crdtmesh.v1.ReplyBatch
+	25, // 104: crdtmesh.v1.Actors.List:output_type -> crdtmesh.v1.ListActorsResponse
+	34, // 105: crdtmesh.v1.Actors.History:output_type -> crdtmesh.v1.HistoryResponse
+	32, // 106: crdtmesh.v1.Actors.RebuildProjection:output_type -> crdtmesh.v1.RebuildProgress
+	30, // 107: crdtmesh.v1.Actors.Job:output_type -> crdtmesh.v1.JobState
+	48, // 108: crdtmesh.v1.Actors.Calls:output_type -> crdtmesh.v1.ListCallsResponse
+	74, // 109: crdtmesh.v1.Actors.KeptCalls:output_type -> crdtmesh.v1.ListKeptCallsResponse
+	75, // 110: crdtmesh.v1.Actors.RetryCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	75, // 111: crdtmesh.v1.Actors.DropCalls:output_type -> crdtmesh.v1.KeptCallsChanged
+	76, // 112: crdtmesh.v1.Actors.CancelCall:output_type -> crdtmesh.v1.CancelCallResponse
+	77, // 113: crdtmesh.v1.Actors.Schedule:output_type -> crdtmesh.v1.ScheduleResponse
+	45, // 114: crdtmesh.v1.Actors.CheckRelease:output_type -> crdtmesh.v1.ReleasePage
+	11, // 115: crdtmesh.v1.ActorHost.Connect:output_type -> crdtmesh.v1.TurnBatch
+	92, // [92:116] is the sub-list for method output_type
+	68, // [68:92] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_crdtmesh_v1_actors_proto_init() }
@@ -4451,7 +4468,7 @@ func file_crdtmesh_v1_actors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_crdtmesh_v1_actors_proto_rawDesc), len(file_crdtmesh_v1_actors_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
