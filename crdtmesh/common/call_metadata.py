@@ -3,6 +3,7 @@
 from typing import Final
 
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA
+from crdtmesh.common.nested_calls import NESTED_METADATA
 
 STREAM_METADATA: Final = "crdtmesh.stream"
 """The key of a call's role in a stream: `open:ID`, `next:ID`, `send:ID`, `done:ID` or `close:ID`."""
@@ -77,6 +78,15 @@ CANCEL_ACTION: Final = "crdtmesh.cancel-call"
 ATTEMPT_METADATA: Final = "crdtmesh.attempt"
 """The key of the number of a task's attempt, from the second attempt on."""
 
+RAISED_METADATA: Final = "crdtmesh.raised"
+"""The key of a value that changes whenever a task's handler has raised, but not after a crash. Absent before that."""
+
+SCOPE_METADATA: Final = "crdtmesh.scope"
+"""Marks a task of a stateless actor (`sdk.host.call_ids`). Its value tells a job from earlier jobs with the same id."""
+
+STORE_METADATA: Final = "crdtmesh.store"
+"""The key of the consistency level at which a client's durable call or job is stored before it is acknowledged."""
+
 ONE_CALL: Final = frozenset(
     {
         ATTEMPT_METADATA,
@@ -93,7 +103,17 @@ ONE_CALL: Final = frozenset(
 )
 """The keys that apply to a single call. Pipes and forwards inherit them; effects do not."""
 
-NOT_INHERITED: Final = frozenset({OPERATION_METADATA, NODE_METADATA, CONSUMER_METADATA})
+NOT_INHERITED: Final = frozenset(
+    {
+        OPERATION_METADATA,
+        NODE_METADATA,
+        CONSUMER_METADATA,
+        NESTED_METADATA,
+        RAISED_METADATA,
+        SCOPE_METADATA,
+        STORE_METADATA,
+    }
+)
 """The keys that neither effects nor pipes and forwards inherit: the next call is another operation, on any node."""
 
 JOB_ID_CHARS_MAX: Final = 128

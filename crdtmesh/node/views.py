@@ -25,6 +25,7 @@ from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.levels import quorum
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.operation_ids import IdSource
 from crdtmesh.runtime.durable.messages.limits import COUNT_MAX
 from crdtmesh.wire.gen.crdtmesh.v1.cluster_pb2 import MajorityStatus, PeerStatus, SystemStatus
 
@@ -191,6 +192,7 @@ def named_counters(
         "loop.stalls": stalls.count,
         "loop.stall_worst_ms": round(stalls.worst_s * 1000),
         "actor.put_out_early": engine.runtime.evicted_count,
+        **{f"operation_ids.evicted.{each.name.lower()}": engine.replica.evicted_ids[each] for each in IdSource},
         "memory.short": memory.count,
         **{f"replication.{name}": count for name, count in engine.replica.counters().items()},
     }

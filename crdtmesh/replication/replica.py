@@ -8,6 +8,7 @@ implements consistency levels. The module is long because it has a method for ev
 """
 
 import random
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, TypeVar
@@ -638,6 +639,11 @@ class Replica:
         """
         entry = self._systems.entry(key)
         return None if entry is None or entry.is_bottom else entry
+
+    @property
+    def evicted_ids(self) -> Counter[operation_ids.IdSource]:
+        """Counts the operation ids that this node's writes have displaced before their time."""
+        return self._updates.evicted_ids
 
     def has_done(self, key: EntryKey, operation_id: str, *, wall_ms: int) -> bool:
         """Returns True if an update of the entry with this operation id was applied, and the id has not expired.

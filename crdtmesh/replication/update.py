@@ -11,7 +11,7 @@ from crdtmesh.replication.offload import OffloadedWork
 from crdtmesh.replication.options import ENTRY_BYTES_MAX
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import EntryView, Snapshot
-from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
+from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer, IdSource
 from crdtmesh.replication.state.operation_sizes import size_of
 
 Part = tuple[EntryKey, Sequence[Operation]]
@@ -28,6 +28,7 @@ class Update:
         operations: applied in order, each to the result of the previous operation.
         others: further entries with their operations. An entry may be listed only once.
         operation_id: idempotency key. An update whose id was already applied is skipped. Empty for none.
+        id_source: who chose that id.
         ttl_ms: the entries live for at least this long from now; 0 removes their expiry. If None, the `ttl_rules`
             option applies, and without a matching rule the expiry is unchanged. An update without operations changes
             only the expiry.
@@ -49,6 +50,7 @@ class Update:
     __slots__ = (
         "answer",
         "companions",
+        "id_source",
         "inside",
         "is_batch",
         "is_linearizable",
@@ -80,6 +82,7 @@ class Update:
         inside: Collection[EntryKey] = (),
         companions: Sequence[Part] = (),
         answer: Answer = NO_ANSWER,
+        id_source: IdSource = IdSource.CLIENT,
     ) -> None:
         self.key: Final = key
         self.operations: Final = operations
@@ -93,6 +96,7 @@ class Update:
         self.is_linearizable: Final = is_linearizable
         self.inside: Final = inside
         self.companions: Final = companions
+        self.id_source: Final = id_source
         self.answer: Final = answer
         self.precomputed: OffloadedWork | None = None
         is_apart = view is None and not is_linearizable
@@ -124,6 +128,7 @@ class Update:
             inside=self.inside,
             companions=companions,
             answer=self.answer,
+            id_source=self.id_source,
         )
 
     def with_parts(self, parts: Sequence[Part], inside: Collection[EntryKey] = ()) -> "Update":

@@ -4,6 +4,7 @@ A companion entry stores data about another entry. This module adds the companio
 (`operation_ids`) and expiry times (`expiry`). `Replica` calls this module.
 """
 
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final
 
@@ -59,6 +60,7 @@ class Updates:
         self.agreed_ms: Callable[[int], int] = lambda wall_ms: wall_ms
         # Returns whether that median includes a majority of the voters.
         self.has_majority: Callable[[], bool] = lambda: True
+        self.evicted_ids: Final[Counter[operation_ids.IdSource]] = Counter()
         self._id_clock: Final = IdClock(kernel.now_ns)
 
     def ids_now_ms(self, wall_ms: int) -> int:
@@ -251,7 +253,15 @@ class Updates:
             now_ms, until_ms = self.ids_now_ms(wall_ms), self.ids_until_ms(wall_ms)
             if update.is_batch and operation_ids.is_repeated(kept, operation_id, wall_ms=now_ms):
                 return None
-            note = operation_ids.adding(kept, operation_id, answer=update.answer, wall_ms=now_ms, until_ms=until_ms)
+            note = operation_ids.adding(
+                kept,
+                operation_id,
+                answer=update.answer,
+                wall_ms=now_ms,
+                until_ms=until_ms,
+                source=update.id_source,
+                evicted=self.evicted_ids,
+            )
             updates = [*updates, (ids_key, note)]
         updates += update.companions
         keys = [key for key, _ in updates]

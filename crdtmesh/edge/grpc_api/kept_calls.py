@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import re
 import time
 from collections.abc import Callable
 from functools import partial
@@ -33,6 +34,9 @@ ROWS: Final = 1_000
 ROWS_MAX: Final = 10_000
 
 IDS_MAX: Final = 1_000
+
+# The codes in a reason (`durable.retry.reason_of`) whose message may contain a value.
+_QUOTING: Final = re.compile("(handler_error|invalid_operation|invalid_request): ")
 
 _Change: TypeAlias = Callable[[CallCommands, CallerId, int, str], None]
 
@@ -64,6 +68,8 @@ class KeptCallsServicer:
                 call.fraction, call.text = job.run.fraction, job.run.text
             elif job is not None and job.reason and not job.is_final:  # it waits for a retry
                 call.reason, call.at_ms = job.reason, max(call.at_ms, job.due_ms)
+            if not response.may_change:
+                call.reason = _without_values(call.reason)
         return response
 
     def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
@@ -155,6 +161,12 @@ class KeptCallsServicer:
 
     async def _ask(self, command: Callable[[CallCommands, CallerId, int], None]) -> Reply:
         return done(await self._pending.ask(command))
+
+
+def _without_values(reason: str) -> str:
+    """Returns a failure's reason without its message, if that may quote the argument."""
+    found = _QUOTING.search(reason)
+    return reason if found is None else f"{reason[: found.end()]}only operators see the message"
 
 
 def _may_have_changed(reply: Reply | CallFailure) -> bool:

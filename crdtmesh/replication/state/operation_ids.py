@@ -3,13 +3,16 @@
 A key's ids are stored in a hidden companion entry: an add-wins set of (id, expiry time). For a turn the element also
 holds the reply, which is returned to a retry. The set changes in the same event as the update, so every node that has
 the update also has its id. An id is remembered for OPERATION_ID_MS, or until the key has OPERATION_IDS_PER_KEY_MAX
-newer ids. Pruning scans all ids, so most updates skip it (PRUNE_EVERY). If updates stop, `expiry` removes the set.
+newer ids from the same `IdSource`. Pruning scans all ids, so most updates skip it (PRUNE_EVERY). If updates stop,
+`expiry` removes the set.
 
 A node knows only the ids of the updates that it has applied. A retry must therefore go to the same node, even after a
 restart, or to a node that has reached the update's session token. Two nodes that have not seen each other's update both
 apply it.
 """
 
+import enum
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple, cast
 
@@ -35,13 +38,36 @@ IDS_TYPE: Final = "ORSet"
 # How long an id is remembered. Much longer than clients wait between a timeout and a retry.
 OPERATION_ID_MS: Final = 600_000
 
-# Limit on the operation ids kept per key. At about 60 bytes each, they stay below the soft size limit of an entry.
+# Limit on the operation ids kept per key and source. At about 60 bytes each, they stay below an entry's soft limit.
 OPERATION_IDS_PER_KEY_MAX: Final = 1_024
 
 OPERATION_ID_CHARS_MAX: Final = 128
 
 # Limit on a stored reply. It keeps a full set of ids below half a megabyte, and most replies are much smaller.
 ANSWER_BYTES_MAX: Final = 256
+
+# Nested calls store larger replies while a key's ids take less than this, which is a quarter of an entry's limit.
+IDS_BYTES_SOFT: Final = 1024 * 1024
+
+SOURCE_MODULUS: Final = 4
+
+
+class IdSource(enum.Enum):
+    """Who chose an operation id. Each source has its own window, so that busy queues do not displace clients' ids.
+
+    The source is stored as the remainder of the id's expiry time modulo `SOURCE_MODULUS`. That takes no space, and
+    nodes of version 0.2.0 read and preserve it.
+    """
+
+    CLIENT = 0
+    TASK = 1
+    NESTED = 2
+
+
+def with_source(until: int, source: IdSource) -> int:
+    """Rounds an expiry time, in any unit, up to the next value that stands for `source`."""
+    remainder: int = source.value
+    return until + (remainder - until) % SOURCE_MODULUS
 
 
 class Answer(NamedTuple):
@@ -64,7 +90,7 @@ NO_ANSWER: Final = Answer()
 PRUNE_EVERY: Final = 64
 """How often a key's old operation ids are removed. Doing so scans all its ids, which is too slow for every update.
 
-They are pruned when their number is a multiple of this, or exceeds OPERATION_IDS_PER_KEY_MAX by at least this.
+They are pruned when their number is a multiple of this, or is more than all windows can hold.
 """
 
 # Limit on the ids that one update removes. It keeps updates small when a healed partition merges many ids into one set.
@@ -132,22 +158,50 @@ def _answer(encoded: bytes) -> Answer:
     return NO_ANSWER
 
 
+def count_with_prefix(kept: EntryView | None, prefix: str) -> int:
+    """Returns how many stored ids begin with a random prefix. Complexity: O(ids), in native code."""
+    return b"".join(_encoded(kept)).count(prefix.encode())
+
+
+def has_room(kept: EntryView | None, size_bytes: int) -> bool:
+    """Returns True if a reply above `ANSWER_BYTES_MAX` may be stored with a key's ids."""
+    return sum(map(len, _encoded(kept))) + size_bytes <= IDS_BYTES_SOFT
+
+
 def adding(
-    kept: EntryView | None, operation_id: str, *, answer: Answer = NO_ANSWER, wall_ms: int, until_ms: int
+    kept: EntryView | None,
+    operation_id: str,
+    *,
+    answer: Answer = NO_ANSWER,
+    wall_ms: int,
+    until_ms: int,
+    source: IdSource = IdSource.CLIENT,
+    evicted: Counter[IdSource] | None = None,
 ) -> list[Operation]:
-    """Returns the operations that add an id, and that occasionally prune expired and surplus ids."""
+    """Returns the operations that add an id, and that occasionally prune expired and surplus ids.
+
+    The ids that are pruned before their time are counted in `evicted`.
+    """
     reply = answer if any(answer) else ()
-    added = Operation("add", ((operation_id, until_ms, *reply),))
+    added = Operation("add", ((operation_id, with_source(until_ms, source), *reply),))
     encoded = _encoded(kept)
-    is_full = len(encoded) >= OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
-    if not is_full and len(encoded) % PRUNE_EVERY:
+    full_count = OPERATION_IDS_PER_KEY_MAX + PRUNE_EVERY
+    if len(encoded) % PRUNE_EVERY and len(encoded) < SOURCE_MODULUS * full_count:
         return [added]
     ids = sorted(_ids(encoded))
-    surplus = sum(until_ms <= wall_ms for until_ms, _, _ in ids)
-    if is_full:
-        surplus = max(surplus, len(ids) + 1 - OPERATION_IDS_PER_KEY_MAX)
-    removed = [Operation("remove", (decode(each),)) for _, _, each in ids[: min(surplus, _REMOVED_AT_ONCE_MAX)]]
-    return [*removed, added]
+    # If this limit is reached, a multiple of PRUNE_EVERY remains, so that the next update continues the pruning.
+    removed_max = _REMOVED_AT_ONCE_MAX - (-len(encoded) - 1) % PRUNE_EVERY
+    removed = [each for expiry_ms, _, each in ids if expiry_ms <= wall_ms][:removed_max]
+    for owner in IdSource:
+        remainder: int = owner.value
+        window = [each for expiry_ms, _, each in ids if expiry_ms > wall_ms and expiry_ms % SOURCE_MODULUS == remainder]
+        if len(window) >= full_count:
+            surplus = len(window) + (owner is source) - OPERATION_IDS_PER_KEY_MAX
+            surplus = min(surplus, removed_max - len(removed))
+            removed += window[:surplus]
+            if evicted is not None:
+                evicted[owner] += surplus
+    return [*[Operation("remove", (decode(each),)) for each in removed], added]
 
 
 def _encoded(kept: EntryView | None) -> Collection[bytes]:

@@ -20,18 +20,20 @@ class Failures:
 
     Attributes:
         attempts: how many executions count toward the retry policy.
+        raised: how many of them ended with an error of the handler.
         losses: how many hosts died while it was in flight.
         reason: how its last execution failed.
         retry_ns: when the backoff before its next attempt ends; 0 if it is not pausing.
         is_transient: its last failure was transient or not counted, so the pause ends early if a host comes or goes.
     """
 
-    __slots__ = ("attempts", "is_transient", "losses", "reason", "retry_ns", "task", "task_list")
+    __slots__ = ("attempts", "is_transient", "losses", "raised", "reason", "retry_ns", "task", "task_list")
 
     def __init__(self, task_list: TaskList, task: ScheduledCall) -> None:
         self.task_list = task_list
         self.task = task
         self.attempts = self.losses = self.retry_ns = 0
+        self.raised = 0
         self.reason = ""
         self.is_transient = False
 

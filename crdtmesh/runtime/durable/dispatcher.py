@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, JOB_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.outputs import EntryKey
@@ -136,6 +136,7 @@ class Dispatcher:
         self._kernel = kernel
         self._sources = sources
         self._terms = terms
+        self._instances = instances
         self._hosts = instances.hosts
         self._offers = instances.remote_offers
         self._workflows = workflows
@@ -367,6 +368,10 @@ class Dispatcher:
             metadata = {**metadata, **routing}
         if failures is not None and failures.attempts:
             metadata = {**metadata, ATTEMPT_METADATA: str(failures.attempts + 1)}
+            if failures.raised:
+                metadata[RAISED_METADATA] = str(failures.raised)
+        if kernel.gate.is_open and JOB_METADATA not in metadata and not self._instances.has_state(run.queue.actor):
+            metadata = {**metadata, SCOPE_METADATA: ""}
         if run.queue.needs_majority and OPERATION_METADATA in metadata:
             run.pinned_in = EntryKey(task.actor.system, state_key(run.queue.actor), OPAQUE_TYPE)
             is_open = partial(self._sources[run.task_list.kind].is_open, task)
@@ -497,6 +502,8 @@ class Dispatcher:
                     self._completions.fail(task, failure)
         else:
             failures.attempts, failures.reason = retry.attempts, reason_of(failure)
+            if failure.code is ErrorCode.HANDLER_ERROR:
+                failures.raised += 1
             failures.is_transient = is_transient(failure) or not is_charged
             self.attempts.pause(failures, self._kernel.now_ns + retry.delay_ns)
         self._release(run)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.base import Touched
 from crdtmesh.crdts.errors import CrdtError
@@ -39,7 +39,7 @@ from crdtmesh.runtime.durable.task import ScheduledCall, Source, TaskList, due_t
 from crdtmesh.runtime.durable.timer_registry import TimerRegistry
 from crdtmesh.runtime.durable.timers import Timers
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD, NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
+from crdtmesh.runtime.messages import NOOP_URL, ONE_WAY_TIMEOUT_MS, CallExtra, CallFailure
 from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
@@ -303,13 +303,14 @@ class Scheduler:
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
+        metadata.pop(STORE_METADATA, None)
         metadata.setdefault(OPERATION_METADATA, self._outbox.turn_name(turn))
         replaced = self.index.named(actor.system, metadata[CALL_ID_METADATA]) if CALL_ID_METADATA in metadata else []
         try:
             about = CallDetails(by=extra.by)
             call = stored_call(actor, action, type_url, payload, metadata, extra.caller, about)
             wall_ms, now_ms = self._kernel.wall_ms, self._kernel.agreed_ms
-            key = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)[0]
+            key, turn.run = self.schedules.add(extra.scheduled_ms, call, wall_ms=wall_ms, now_ms=now_ms)
             self.index.changed(key, is_stored=True)  # the next call in the same batch may replace this call
             self.cancellation.remove(replaced)
         except (CrdtError, ReplicationError) as error:
@@ -317,7 +318,7 @@ class Scheduler:
             self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
             return
         turn.has_written = True
-        self._replies.hold(turn, NO_PAYLOAD, b"")
+        self._replies.hold_stored(turn, key, now_ns=now_ns)
 
     def add_dead_letter(self, task: ScheduledCall, failure: CallFailure, others: Sequence[Part] = ()) -> None:
         """Makes a task of any kind a dead letter; see `DeadLetters.add`.

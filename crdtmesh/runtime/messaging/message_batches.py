@@ -10,7 +10,7 @@ from typing import Final
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import COMPANIONS_PER_EVENT_MAX
-from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.errors import Outcome
 from crdtmesh.runtime.messaging.channels import Channels
@@ -67,21 +67,27 @@ class MessageBatches:
         self._copies = self._size_bytes = 0
         for (system, topic), turns in by_topic.items():
             try:
-                self._write(system, topic, turns)
+                written = self._write(system, topic, turns)
             except (CrdtError, ReplicationError) as error:
                 code, message = refusal(error)
                 for turn in turns:
                     self._replies.fail(turn, code, Outcome.NOT_APPLIED, message)
                 continue
             for turn in turns:
-                self._replies.hold(turn, "", b"")
+                if written is None:
+                    self._replies.hold(turn, "", b"")
+                else:
+                    key, turn.run = written
+                    self._replies.hold_stored(turn, key, now_ns=self._kernel.now_ns)
 
-    def _write(self, system: str, topic: str, turns: list[Turn]) -> None:
+    def _write(self, system: str, topic: str, turns: list[Turn]) -> tuple[EntryKey, EventRun | None] | None:
         parts = companion_parts(EntryKey(system, topic, ""), [call for turn in turns for call in turn.outbox_calls])
         # Leave out the message copies for subscriptions that have ended since the message was accepted. Their backlog
         # was dropped, and nobody would consume a new backlog.
         subscribers = {group.actor for group in self._channels.groups(system, topic)}
         parts = [part for part in parts if (group := group_of(part[0])) is not None and group.actor in subscribers]
-        if parts:
-            key, operations = parts[0]
-            self._kernel.replica.apply(Update(key, operations, companions=parts[1:]), wall_ms=self._kernel.wall_ms)
+        if not parts:
+            return None
+        key, operations = parts[0]
+        update = Update(key, operations, companions=parts[1:])
+        return key, self._kernel.replica.apply(update, wall_ms=self._kernel.wall_ms).event

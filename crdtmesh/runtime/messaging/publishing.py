@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, STORE_METADATA
 from crdtmesh.crdts.core.values import decode, encode
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication.errors import ReplicationError
@@ -29,6 +29,7 @@ from crdtmesh.runtime.messages import (
     STATE_UNCHANGED,
     SUBSCRIBED,
     CallerId,
+    CallExtra,
     CallFailure,
     Operations,
     TurnEffects,
@@ -170,9 +171,12 @@ class Publishing:
 
     # --- clients
 
-    def send(self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "") -> None:
-        """Publishes a client's message. Replies once it is sent or, if it is durable, once it is on disk."""
-        if (turn := self._admit(caller, call_id, system)) is not None:
+    def send(
+        self, caller: CallerId, call_id: int, system: str, broadcast: Broadcast, operation_id: str = "", level: str = ""
+    ) -> None:
+        """Publishes a client's message. Replies once it is sent or, if it is durable, stored at `level`."""
+        extra = CallExtra({STORE_METADATA: level}, None) if level else None
+        if (turn := self._admit(caller, call_id, system, extra)) is not None:
             turn.operation_id = operation_id
             self._run(turn, partial(self._store, turn, broadcast), is_ordered=broadcast.is_kept)
 
@@ -274,8 +278,8 @@ class Publishing:
 
         self._run(turn, step)
 
-    def _admit(self, caller: CallerId, call_id: int, system: str) -> Turn | None:
-        call = (call_id, ActorAddress(system, ""), "", "", b"", 0, None)
+    def _admit(self, caller: CallerId, call_id: int, system: str, extra: CallExtra | None = None) -> Turn | None:
+        call = (call_id, ActorAddress(system, ""), "", "", b"", 0, extra)
         return self._router.admit(self._replies.caller(caller), call, now_ns=self._kernel.now_ns)
 
     def _run(self, turn: Turn, step: Callable[[], bool], *, is_ordered: bool = False) -> None:

@@ -11,13 +11,15 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common.call_metadata import STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.levels import level_in
+from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
 from crdtmesh.replication.agreement.ballots import Ballot
 from crdtmesh.replication.levels import MAJORITY, Level
 from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.state.entry import Snapshot
-from crdtmesh.replication.state.operation_ids import NO_ANSWER
+from crdtmesh.replication.state.operation_ids import NO_ANSWER, IdSource
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.address import ActorAddress, declared_as, state_key
 from crdtmesh.runtime.definition import ActorDefinition, StateKind
@@ -162,6 +164,29 @@ class Turn:
         """Whether the call is an attempt of a durable call or message."""
         extra = self.call[6]
         return extra is not None and extra.is_kept
+
+    @property
+    def nested(self) -> NestedCall | None:
+        """The calling host's description, if this is a nested call with an operation id."""
+        extra = self.call[6]
+        text = None if extra is None else extra.metadata.get(NESTED_METADATA)
+        return None if text is None else parse_nested(text, self.operation_id)
+
+    @property
+    def id_source(self) -> IdSource:
+        """Who chose the call's operation id."""
+        extra = self.call[6]
+        if extra is None:
+            return IdSource.CLIENT
+        if extra.is_kept:
+            return IdSource.TASK
+        return IdSource.NESTED if WAITING_METADATA in extra.metadata else IdSource.CLIENT
+
+    @property
+    def store_level(self) -> "Level | None":
+        """The level at which a client wants its durable call, job or message stored; None for the local disk."""
+        extra = self.call[6]
+        return None if extra is None or extra.is_kept else level_in(extra.metadata, STORE_METADATA)
 
     @property
     def is_wanted(self) -> bool:

@@ -10,11 +10,12 @@ lineage starts with the stamp of the value itself. Then comes, latest first, the
 that the value builds on. A preempted activation reads these stamps to learn whether its unconfirmed writes took effect.
 """
 
+from collections import Counter
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from crdtmesh.replication.agreement.ballots import BALLOT_BYTES, NO_BALLOT, Ballot, ballot_of
-from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX
+from crdtmesh.replication.state.operation_ids import OPERATION_IDS_PER_KEY_MAX, SOURCE_MODULUS, IdSource, with_source
 from crdtmesh.runtime.state.durable_calls import DurableCall
 from crdtmesh.runtime.state.history.offsets import delivery_in, with_delivery
 from crdtmesh.runtime.state.history.rows import RowLog
@@ -46,6 +47,9 @@ _STAMPS_MAX: Final = 4
 # Each applied operation id is stored as the Unix second at which it expires, followed by a hash of the id.
 _SECOND_BYTES: Final = 4
 _OPERATION_BYTES: Final = 12
+
+# Translates the last byte of an expiry time to the value of its `IdSource`.
+_SOURCES: Final = bytes(byte % SOURCE_MODULUS for byte in range(256))
 
 NO_STAMP: Final = b""
 
@@ -148,20 +152,37 @@ class Lineage(NamedTuple):
         """Returns a copy for a state that is recreated after a removal: no expiry, events, offsets or view rows."""
         return self._replace(until_ms=0, events=NO_EVENTS, places=b"", rows=None)
 
-    def with_operation(self, operation_id: str, *, wall_ms: int, until_ms: int) -> "Lineage":
-        """Returns a copy that records an operation id as applied. Drops expired ids, and the oldest if it is full.
+    def with_operation(
+        self,
+        operation_id: str,
+        *,
+        wall_ms: int,
+        until_ms: int,
+        source: IdSource = IdSource.CLIENT,
+        evicted: Counter[IdSource] | None = None,
+    ) -> "Lineage":
+        """Returns a copy that records an operation id as applied, and drops expired ids.
+
+        If the source's window is full, its oldest id is dropped too, and counted in `evicted`.
 
         If the id denotes the delivery of an event to a projection, it is not listed. The projection's offset for the
         event's source is advanced instead.
         """
         if (delivery := delivery_in(operation_id)) is not None:
             return self._replace(places=with_delivery(self.places, delivery, life=self.ballot.counter))
-        kept, now_s = self.operations[-_OPERATION_BYTES * (OPERATION_IDS_PER_KEY_MAX - 1) :], wall_ms // 1_000
+        kept, now_s = self.operations, wall_ms // 1_000
         start = 0
         while start < len(kept) and int.from_bytes(kept[start : start + _SECOND_BYTES], "big") <= now_s:
             start += _OPERATION_BYTES
-        until = (until_ms // 1_000).to_bytes(_SECOND_BYTES, "big")
-        return self._replace(operations=kept[start:] + until + _hash(operation_id))
+        kept = kept[start:]
+        sources = kept[_SECOND_BYTES - 1 :: _OPERATION_BYTES].translate(_SOURCES)
+        if sources.count(source.value) >= OPERATION_IDS_PER_KEY_MAX:
+            oldest = sources.index(source.value) * _OPERATION_BYTES
+            kept = kept[:oldest] + kept[oldest + _OPERATION_BYTES :]
+            if evicted is not None:
+                evicted[source] += 1
+        until = with_source(until_ms // 1_000, source).to_bytes(_SECOND_BYTES, "big")
+        return self._replace(operations=kept + until + _hash(operation_id))
 
 
 NO_LINEAGE: Final = Lineage()

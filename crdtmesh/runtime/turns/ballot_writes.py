@@ -9,7 +9,7 @@ from crdtmesh.replication.outputs import EntryKey, EventRun
 from crdtmesh.replication.replica import Replica
 from crdtmesh.replication.state import operation_ids
 from crdtmesh.replication.state.entry import EntryView
-from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer
+from crdtmesh.replication.state.operation_ids import NO_ANSWER, Answer, IdSource
 from crdtmesh.replication.update import Part, Update
 from crdtmesh.runtime.registry.records import Activation
 from crdtmesh.runtime.state import opaque_state as opaque
@@ -29,6 +29,7 @@ def write_state(  # noqa: PLR0913 - options by name
     lineage: Lineage,
     *,
     operation_id: str = "",
+    id_source: IdSource = IdSource.CLIENT,
     until_ms: int | None = None,
     relayed: Sequence[DurableCall] = (),
     answer: Answer = NO_ANSWER,
@@ -42,6 +43,7 @@ def write_state(  # noqa: PLR0913 - options by name
         state: the new state.
         lineage: the metadata embedded in the replaced value, plus the outbox calls and events of this write.
         operation_id: the id to record with the write; empty for none.
+        id_source: who chose that id.
         until_ms: the expiry time in Unix milliseconds. 0 means never, and None keeps the current expiry time.
         relayed: the outbox calls to remove from the value and store in entries of their own.
         answer: the result to store with the operation id.
@@ -60,12 +62,16 @@ def write_state(  # noqa: PLR0913 - options by name
         lineage = lineage.written(written)
         if operation_id:
             now_ms, ids_ms = replica.ids_now_ms(wall_ms), replica.ids_until_ms(wall_ms)
-            lineage = lineage.with_operation(operation_id, wall_ms=now_ms, until_ms=ids_ms)
-            if any(answer):
+            lineage = lineage.with_operation(
+                operation_id, wall_ms=now_ms, until_ms=ids_ms, source=id_source, evicted=replica.evicted_ids
+            )
+            if any(answer) or id_source is IdSource.NESTED:  # `replays.mark_of` needs the ids as text
                 ids = operation_ids.ids_key(activation.key)
                 answer = answer._replace(stamp=written)
                 kept = replica.read(ids)
-                note = operation_ids.adding(kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms)
+                note = operation_ids.adding(
+                    kept, operation_id, answer=answer, wall_ms=now_ms, until_ms=ids_ms, source=id_source
+                )
                 companions.append((ids, note))
             operation_id = ""
     elif lineage.stamps:
@@ -97,6 +103,7 @@ def write_state(  # noqa: PLR0913 - options by name
         activation.key,
         [Operation("set", (opaque.to_plain(state, lineage),))],
         operation_id=operation_id,
+        id_source=id_source,
         view=activation.view,
         is_linearizable=activation.claim.has_ballot,
         inside=(activation.key,) if until_ms else (),

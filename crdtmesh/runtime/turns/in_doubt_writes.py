@@ -43,6 +43,7 @@ from crdtmesh.runtime.registry.phases import TimedTask, TurnKind
 from crdtmesh.runtime.registry.records import Activation, Turn
 from crdtmesh.runtime.state import opaque_state as opaque
 from crdtmesh.runtime.state.state_lineage import Lineage
+from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.ballot_writes import is_newest
 from crdtmesh.runtime.turns.outbox_calls import OutboxCalls
 from crdtmesh.runtime.turns.replies import Replies
@@ -187,7 +188,7 @@ class InDoubtWrites:
             assert turn.activation is not None
             assert turn.activation.key is not None
             answer = self._replica.answer_to(turn.activation.key, turn.operation_id, wall_ms=0)
-            self._replies.reply(turn, answer.type_url, answer.payload)
+            self._replies.reply(turn, *replays.replayed(turn, answer))
             return True
         if lineage.ballot <= ballot_of(turn.stamp):
             return False

@@ -15,12 +15,13 @@ from crdtmesh.common.call_metadata import (
     JOB_METADATA,
     NOT_INHERITED,
     ONE_CALL,
+    SCOPE_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.values import encode
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.state.durable_calls import BLOCK_TYPE
-from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer
+from crdtmesh.replication.state.operation_ids import Answer
 from crdtmesh.replication.update import Update
 from crdtmesh.runtime.address import ActorAddress, state_key
 from crdtmesh.runtime.definition import OPAQUE_TYPE
@@ -42,6 +43,7 @@ from crdtmesh.runtime.state.durable_calls import (
 )
 from crdtmesh.runtime.state.history.offsets import delivery_in
 from crdtmesh.runtime.state.opaque_state import lineage_in
+from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.task_pins import pin_of
 from crdtmesh.runtime.workflow import Broadcast, Invocation, Workflow
 
@@ -139,7 +141,7 @@ class OutboxCalls:
         if turn.operation_id and delivery_in(turn.operation_id) is None:
             workflow = changes.workflow if isinstance(changes, TurnEffects) else None
             is_own = workflow is None or workflow.route is None
-            is_short = len(type_url) + len(payload) <= ANSWER_BYTES_MAX
+            is_short = replays.may_store(self._kernel.replica, turn, type_url, payload)
             turn.answer = Answer(type_url, payload) if is_own and is_short else Answer(STATE_REPEATED)
 
     def _cancelling(
@@ -216,7 +218,11 @@ class OutboxCalls:
 
     def turn_name(self, turn: Turn) -> str:
         """Returns the common prefix of the operation ids of a turn's outbox calls."""
-        return turn_name(turn.call[1], turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}")
+        operation = turn.operation_id or f"{self._kernel.replica.replica_id.hex()}/{turn.number}"
+        extra = turn.call[6]
+        if extra is not None and (scope := extra.metadata.get(SCOPE_METADATA)):
+            operation = f"{operation}\0{scope}"
+        return turn_name(turn.call[1], operation)
 
 
 def _anchor(turn: Turn, workflow: Workflow | None) -> EntryKey:

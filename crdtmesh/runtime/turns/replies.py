@@ -140,9 +140,17 @@ class Replies:
         self._open.append(turn)
 
     def hold_until_level(
-        self, turn: Turn, key: EntryKey, level: Level, type_url: str, payload: bytes, *, now_ns: int
+        self,
+        turn: Turn,
+        key: EntryKey,
+        level: Level,
+        type_url: str,
+        payload: bytes,
+        *,
+        now_ns: int,
+        companions: Iterable[EntryKey] = (),
     ) -> None:
-        """Holds a turn's reply until the state of the entry has reached a consistency level."""
+        """Holds a turn's reply until the entry, and any `companions` in its shard, have reached a consistency level."""
         turn.phase = TurnPhase.HELD
         turn.type_url = type_url
         turn.payload = payload
@@ -160,9 +168,17 @@ class Replies:
             level=level,
             timeout_ns=timeout_ns,
             now_ns=now_ns,
-            others=[other for other, _ in turn.others],
+            others=[other for other, _ in turn.others] + list(companions),
             ballots=ballots,
         )
+
+    def hold_stored(self, turn: Turn, key: EntryKey, *companions: EntryKey, now_ns: int) -> None:
+        """Acknowledges a durable call, job or message once its entry has reached the level that the client asks for."""
+        level = turn.store_level
+        if level is None or level.is_local:
+            self.hold(turn, "", b"")
+        else:
+            self.hold_until_level(turn, key, level, "", b"", now_ns=now_ns, companions=companions)
 
     def hold_seen(self, activation: Activation, turn: Turn, type_url: str, payload: bytes, *, now_ns: int) -> None:
         """Holds a reply until the turn's write has reached its consistency level.

@@ -20,6 +20,7 @@ from crdtmesh.runtime.registry.phases import Phase, TurnKind, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Host, Turn
 from crdtmesh.runtime.registry.unreadable_work import Unreadable, is_task
 from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
+from crdtmesh.runtime.turns import replays
 from crdtmesh.runtime.turns.dispatch import MS_NS, Turns
 from crdtmesh.runtime.turns.replies import Replies
 
@@ -97,7 +98,10 @@ class Responses:
             elif not (operations or turn.operation_id) or self._results.apply(
                 activation, turn, operations, wall_ms=self._kernel.wall_ms
             ):
-                self._results.show(activation, turn, type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms)
+                mark = replays.mark_of(self._kernel.replica, turn, activation.key) if turn.operation_id else ""
+                self._results.show(
+                    activation, turn, mark + type_url, payload, now_ns=now_ns, wall_ms=self._kernel.wall_ms
+                )
             self._advance(activation, now_ns)
 
     def answered_late(self, activation: Activation, problem: tuple[ErrorCode, str] | None, *, now_ns: int) -> None:

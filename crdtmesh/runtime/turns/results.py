@@ -27,7 +27,7 @@ from crdtmesh.runtime.state.durable_calls import companion_parts
 from crdtmesh.runtime.state.linearizable_registers import is_nothing
 from crdtmesh.runtime.state.opaque_state import OpaqueState
 from crdtmesh.runtime.state.state_lineage import Lineage, stamp
-from crdtmesh.runtime.turns import revisions
+from crdtmesh.runtime.turns import replays, revisions
 from crdtmesh.runtime.turns.ballot_writes import write_adopted, write_state
 from crdtmesh.runtime.turns.history_writes import (
     TailFull,
@@ -136,6 +136,8 @@ class Results:
                 self.refuse(activation, turn, ErrorCode.INVALID_OPERATION, message)
                 return False
             operations = operations.operations
+        if not operations and turn.operation_id and not replays.must_record(turn):
+            return True
         try:
             if isinstance(operations, InvalidOperation):
                 raise operations
@@ -179,9 +181,9 @@ class Results:
             None if effects is None or turn.kind is not TurnKind.OWN else requested_base(activation, effects, lineage)
         )
         losers = opaque.losing_siblings(view.store)
-        # Some turns must write an unchanged state. A turn with an operation id must record that id, and a `resolve`
+        # Some turns must write an unchanged state. A turn may have to record its operation id, and a `resolve`
         # turn must discard the conflicting values.
-        is_noted = bool(turn.operation_id)
+        is_noted = replays.must_record(turn)
         has_resolved = bool(losers) and turn.kind is TurnKind.OWN and turn.call[2] == RESOLVE_ACTION
         if after == before and not (is_noted or has_resolved or turn.outbox_calls or emitted or beginning):
             return True
@@ -216,6 +218,7 @@ class Results:
                 self._with_tasks(activation, turn, lineage),
                 operation_id=turn.operation_id,
                 answer=turn.answer,
+                id_source=turn.id_source,
                 wall_ms=wall_ms,
             )
         except TailFull as full:
@@ -383,7 +386,13 @@ def _update_of(view: Snapshot, turn: Turn, operations: Sequence[Operation]) -> U
     key = view.key
     companions = companion_parts(key, turn.outbox_calls) if turn.outbox_calls else ()
     update = Update(
-        key, operations, operation_id=turn.operation_id, view=view, companions=companions, answer=turn.answer
+        key,
+        operations,
+        operation_id=turn.operation_id,
+        view=view,
+        companions=companions,
+        answer=turn.answer,
+        id_source=turn.id_source,
     )
     if turn.large_update is not None:
         update.precomputed = turn.large_update.precomputed

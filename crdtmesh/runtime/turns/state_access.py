@@ -26,7 +26,7 @@ from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE
 from crdtmesh.runtime.state.history.offsets import EventDelivery, delivery_in, offset_in
 from crdtmesh.runtime.state.linearizable_registers import ballot_in, live_lineage
 from crdtmesh.runtime.state.state_lineage import WRITES_MAX, Lineage, stamp
-from crdtmesh.runtime.turns import revisions
+from crdtmesh.runtime.turns import replays, revisions
 from crdtmesh.runtime.turns.ballot_backoff import BallotBackoff
 from crdtmesh.runtime.turns.ballot_writes import write_state
 from crdtmesh.runtime.turns.history_writes import skip_event
@@ -257,14 +257,15 @@ class StateAccess:
             self.refuse_id(turn)
             return True
         now_ms = self._replica.ids_now_ms(wall_ms)
-        if activation.claim.has_ballot and self._lineage(key).has_done(turn.operation_id, wall_ms=now_ms):
-            self._results.show(activation, turn, *self._answer(turn, key, wall_ms), now_ns=now_ns, wall_ms=wall_ms)
-            return True
-        if not self._replica.has_done(key, turn.operation_id, wall_ms=wall_ms):
-            return False
-        level = turn.write_level or activation.write_level
-        self._hold(turn, key, level, *self._answer(turn, key, wall_ms), now_ns=now_ns)
-        return True
+        for known in replays.known_ids(turn):
+            if activation.claim.has_ballot and self._lineage(key).has_done(known, wall_ms=now_ms):
+                self._results.show(activation, turn, *self._answer(turn, key, known), now_ns=now_ns, wall_ms=wall_ms)
+                return True
+            if self._replica.has_done(key, known, wall_ms=wall_ms):
+                level = turn.write_level or activation.write_level
+                self._hold(turn, key, level, *self._answer(turn, key, known), now_ns=now_ns)
+                return True
+        return False
 
     def admit_task(self, activation: Activation, turn: Turn, guard: TaskGuard, *, now_ns: int) -> Admission:
         """Decides whether a durable call or message may run on an opaque state (`task_pins`).
@@ -275,7 +276,7 @@ class StateAccess:
         admission = self._results.pins.admission(activation, guard, self._lineage(activation.key).pins)
         wall_ms = self._kernel.wall_ms
         if admission is Admission.SKIP:
-            answer = self._answer(turn, activation.key, wall_ms)
+            answer = self._answer(turn, activation.key, turn.operation_id)
             self._results.show(activation, turn, *answer, now_ns=now_ns, wall_ms=wall_ms)
         elif admission is Admission.DROP:
             self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "the task was completed or cancelled")
@@ -313,9 +314,9 @@ class StateAccess:
         self._replies.fail(turn, ErrorCode.UNDONE, Outcome.NOT_APPLIED, "an earlier event has not been applied yet")
         return True
 
-    def _answer(self, turn: Turn, key: EntryKey, wall_ms: int) -> tuple[str, bytes]:
-        """Returns the stored result of an earlier attempt with the turn's operation id."""
-        return self._replica.answer_to(key, turn.operation_id, wall_ms=wall_ms)[:2]
+    def _answer(self, turn: Turn, key: EntryKey, operation_id: str) -> tuple[str, bytes]:
+        """Returns the reply to a turn whose earlier attempt is recorded under this operation id."""
+        return replays.replayed(turn, self._replica.answer_to(key, operation_id, wall_ms=self._kernel.wall_ms))
 
     def refuse_id(self, turn: Turn) -> None:
         """Fails a client's call that has an operation id, because the actor has no state in which to store the id."""

@@ -6,6 +6,7 @@ import functools
 from collections.abc import Mapping
 from typing import Any, cast
 
+from crdtmesh.common.call_metadata import STORE_METADATA
 from crdtmesh.common.levels import NODE_METADATA, OPERATION_METADATA, WRITE_LEVEL_METADATA, LevelInvalid, parse_level
 from crdtmesh.sdk.actors.checks import Check, Mismatch, Purpose, check_for
 from crdtmesh.sdk.actors.context import AnswerT
@@ -25,12 +26,22 @@ def with_terms(
     if operation_id:
         terms[OPERATION_METADATA] = operation_id
     if write is not None:
-        try:
-            parse_level(write)
-        except LevelInvalid as error:
-            raise ValueError(str(error)) from None
-        terms[WRITE_LEVEL_METADATA] = write
+        terms[WRITE_LEVEL_METADATA] = checked_level(write)
     return {**(metadata or {}), **terms} if terms else metadata
+
+
+def with_store_level(metadata: Mapping[str, str] | None, write: str | None) -> Mapping[str, str] | None:
+    """Returns the metadata with the level added at which a durable call or job is stored."""
+    return metadata if write is None else {**(metadata or {}), STORE_METADATA: checked_level(write)}
+
+
+def checked_level(write: str) -> str:
+    """Returns `write`, or raises `ValueError` if it is not a consistency level."""
+    try:
+        parse_level(write)
+    except LevelInvalid as error:
+        raise ValueError(str(error)) from None
+    return write
 
 
 def _result_check(kind: Any) -> Check:

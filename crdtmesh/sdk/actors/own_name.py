@@ -17,7 +17,7 @@ A = TypeVar("A")
 class Others(Protocol):
     """The interface through which a turn calls other actors."""
 
-    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None) -> Any:
+    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None, operation_id: str = "") -> Any:
         """Returns a proxy for another actor."""
         ...
 
@@ -55,21 +55,31 @@ class OwnName(str):
         return str, (str(self),)
 
     @overload
-    def __call__(self, system: str, name: str, *, parent: str = "", timeout: float | None = None) -> ActorProxy: ...
+    def __call__(
+        self, system: str, name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+    ) -> ActorProxy: ...
     @overload
-    def __call__(self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None) -> A: ...
-    def __call__(self, system: Any, name: str, *, parent: str = "", timeout: float | None = None) -> Any:
+    def __call__(
+        self, system: type[A], name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+    ) -> A: ...
+    def __call__(
+        self, system: Any, name: str, *, parent: str = "", timeout: float | None = None, operation_id: str = ""
+    ) -> Any:
         """Returns a proxy whose methods call another actor's actions, like `client.actor`.
 
         The other actor's changes remain if this turn fails later. A call inherits this turn's deadline, and an uncaught
-        `Refused` propagates to this turn's caller. If this turn is retried with the same operation id, its calls are
-        deduplicated: they return their first result if it was small, and otherwise None.
+        `Refused` propagates to this turn's caller. If this turn is retried with the same operation id, its reads run
+        again, and its writes are applied once. A repeated write returns its first result, or raises `UnreadableAnswer`
+        if that exceeded 8 KiB. In a job or another task of a stateless actor, a write with another argument is a
+        different call.
 
         Args:
             system: name of the actor system, or the class that declares the actor.
             name: the actor's name.
             parent: the actor's template; the instance is spawned if necessary. Not needed with a class.
             timeout: the timeout of each call in seconds, which cannot extend this turn's deadline.
+            operation_id: identifies the calls among the attempts of this turn, in place of their arguments. Use it if
+                an argument contains a timestamp or a random id.
 
         Raises:
             DefinitionError: the class declares no such actor, or several.
@@ -78,4 +88,4 @@ class OwnName(str):
         if self._calls is None:
             words = f"action {self._action}: only an async action that a host runs can wait for another actor"
             raise RuntimeError(f"{words}; declare it by `async def`, or use ctx.effect")
-        return self._calls.actor(system, name, parent=parent, timeout=timeout)
+        return self._calls.actor(system, name, parent=parent, timeout=timeout, operation_id=operation_id)

@@ -27,13 +27,16 @@ class Retry:
         backoff: the first pause, in seconds or as text such as "500ms".
         max_backoff: the longest pause; by default five minutes, or `backoff` if that is longer.
         on: the exception classes to retry; any other exception makes a dead letter at once.
+        repeat_calls: if True, the attempt after an exception makes its `ctx.actor` calls again, which suits a handler
+            that undoes its calls. After a crash they are still deduplicated. If False, an identical write is applied
+            once across all attempts. None is like False, but logs a warning when a write is skipped.
 
     Raises:
         DefinitionError: `attempts` is not from 1 to 1,000,000, a pause is negative or above 30 days, `max_backoff` is
             less than `backoff`, or `on` contains something that is not an exception class.
     """
 
-    __slots__ = ("on", "policy")
+    __slots__ = ("on", "policy", "repeat_calls")
 
     def __init__(
         self,
@@ -42,7 +45,9 @@ class Retry:
         backoff: str | float | timedelta = "1s",
         max_backoff: str | float | timedelta | None = None,
         on: type[BaseException] | tuple[type[BaseException], ...] = Exception,
+        repeat_calls: bool | None = None,
     ) -> None:
+        self.repeat_calls = repeat_calls
         self.on = tuple(on) if isinstance(on, tuple | list) else (on,)
         if not self.on or not all(isinstance(each, type) and issubclass(each, BaseException) for each in self.on):
             raise DefinitionError(f"Retry: on must name exception classes, such as (ConnectionError,), got {on!r:.64}")

@@ -115,6 +115,18 @@ def _action_of(actor_class: type, attribute: str) -> _Action:
     return _Action(marks.name or attribute, signature.replace(parameters=parameters), _readable(returns))
 
 
+@functools.lru_cache(maxsize=1_024)
+def commands_of(actor_class: type) -> frozenset[str]:
+    """Returns the names of the actions that are annotated with `-> None`."""
+    commands = set()
+    for attribute in dir(actor_class):
+        method = inspect.getattr_static(actor_class, attribute, None)
+        marks = marks_of(method)
+        if marks is not None and callable(method) and signature_of(method).return_annotation in (None, "None"):
+            commands.add(marks.name or attribute)
+    return frozenset(commands)
+
+
 def _readable(annotation: Any) -> Any:
     """Returns the type to which results are converted, or `Any` if the annotation is None or unsupported."""
     if annotation in (None, type(None)):

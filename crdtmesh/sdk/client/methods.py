@@ -19,7 +19,7 @@ from typing import Any, TypeVar, Unpack
 
 from crdtmesh.common.call_metadata import JOB_METADATA, JOB_NEW_METADATA
 from crdtmesh.common.entry_keys import entry_key
-from crdtmesh.sdk.actors.call_options import answer_as, with_terms
+from crdtmesh.sdk.actors.call_options import answer_as, checked_level, with_store_level, with_terms
 from crdtmesh.sdk.actors.context import AnswerT
 from crdtmesh.sdk.actors.effects import invocation, job_metadata
 from crdtmesh.sdk.client.answer_watch import watched
@@ -312,6 +312,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         payload: Any = None,
         *,
         keep: bool = False,
+        write: str | None = None,
         operation_id: str = "",
         timeout: float | None = None,
     ) -> None:
@@ -323,6 +324,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             payload: as an argument of `invoke`.
             keep: makes the message durable. It is on disk when this returns, and waits for actors and named
                 subscriptions that are offline.
+            write: makes the message durable, and waits until it is stored at this consistency level; see `submit`.
             operation_id: an idempotency key. If the outcome is unknown, publish again with the same id, and stateful
                 subscribers handle a durable message once.
             timeout: in seconds; the client's default if None.
@@ -334,6 +336,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         request = message_of(
             actors_pb2.PublishRequest, system=system, topic=topic, keep=keep, operation_id=operation_id
         )
+        if write is not None:
+            request.keep = True
+            request.write = checked_level(write)
         type_url, data = payloads.encode(payload)
         if type_url:
             request.value.type_url, request.value.value = type_url, data
@@ -581,6 +586,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         at: datetime | None = None,
         delay: float | None = None,
         call_id: str = "",
+        write: str | None = None,
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
@@ -599,6 +605,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             at: when to make the call, with a time zone; None for now.
             delay: in seconds, instead of a time.
             call_id: makes the call durable, and names it for `cancel_call`. It replaces a waiting call with this id.
+            write: makes the call durable, and waits until it is stored at this consistency level; see `submit`.
             timeout: for handing the call over, in seconds; the client's default if None.
             metadata: passed on to the handler.
 
@@ -608,6 +615,9 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             ValueError: the time or `call_id` is invalid; nothing was sent.
         """
         target = ActorRef(system, actor, parent)
+        if write is not None and at is None and delay is None:
+            delay = 0.0
+        metadata = with_store_level(metadata, write)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=metadata, call_id=call_id)
         await send(self.unary, request, timeout)
 
@@ -622,6 +632,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
         parent: str = "",
         job_id: str = "",
         priority: int = 0,
+        write: str | None = None,
         result_ttl: str | float | None = None,
         timeout: str | float | None = None,
         at: datetime | None = None,
@@ -650,6 +661,8 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             parent: the actor's template; the actor is spawned from it if it does not exist.
             job_id: an id of your choice; random if empty. A known id returns that job, even if it has failed.
             priority: among the waiting jobs of this action at one node, a higher priority starts first.
+            write: the consistency level at which the job is stored before this returns. With "majority", it survives
+                the loss of the accepting node's disk. Nodes before version 0.3.0 ignore it.
             result_ttl: how long the result is stored: "12h", or seconds; a day if None.
             timeout: how long one attempt may take, in the same format; unlimited if None.
             at: when to begin, with a time zone; None for now.
@@ -662,7 +675,7 @@ class ClientMethods(KeptCallMethods[Mode], Handles[Mode]):
             PayloadError: the argument can't be serialized.
             ValueError: a time, a duration or the priority is invalid; nothing was sent.
         """
-        named = job_metadata(job_id, result_ttl, timeout, metadata, priority)
+        named = job_metadata(job_id, result_ttl, timeout, with_store_level(metadata, write), priority)
         delay = 0.0 if at is None and delay is None else delay
         target = ActorRef(system, actor, parent)
         request = invocation(target, action, argument, at=at, delay=delay, metadata=named)

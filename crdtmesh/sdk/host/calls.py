@@ -3,24 +3,30 @@
 All turns of a host share one connection, which the first call opens. A call names the calling actor and inherits the
 turn's deadline. It also lists the turns that wait for it, so that the node can reject a call that would deadlock.
 
-If the turn has an operation id, each call gets an id derived from it. A retry of the turn then repeats the same ids,
-and stateful actors deduplicate the calls.
+If the turn has an operation id, each call gets an id derived from it (`call_ids`), by which stateful actors
+deduplicate the writes of a retry.
 """
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
+import logging
 import math
 from collections.abc import AsyncGenerator
+from functools import partial
+from types import SimpleNamespace
 from typing import Any, Final
 
-from crdtmesh.common.call_metadata import WAITING_METADATA
+from crdtmesh.common import nested_calls
+from crdtmesh.common.call_metadata import RAISED_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.observability import logs
 from crdtmesh.sdk.actors.call_options import answer_as
 from crdtmesh.sdk.actors.context import AnswerT, Context
-from crdtmesh.sdk.actors.typed_proxy import proxy_of
+from crdtmesh.sdk.actors.retry import Retry
+from crdtmesh.sdk.actors.typed_proxy import commands_of, proxy_of
 from crdtmesh.sdk.entries.history import history_pages
+from crdtmesh.sdk.host.call_ids import CallIds
 from crdtmesh.sdk.modes import ANY_CLASS
 from crdtmesh.sdk.transport.node_stream import NodeStream
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -39,6 +45,17 @@ for need one.
 JOB_TIMEOUT_S: Final = 10.0
 """Default timeout of calls from a job that has no deadline. It equals a client's default."""
 
+_OTHER_ARGUMENT: Final = (
+    "a retry wrote with another argument than an earlier attempt, so both calls were applied; if they are the same "
+    "call with a timestamp or a random id, name it with ctx.actor(..., operation_id=...)"
+)
+_SKIPPED: Final = (
+    "a retry skipped a write that an earlier attempt had applied; Retry(repeat_calls=True) makes it again, as a "
+    "handler that undoes its calls needs, and repeat_calls=False silences this warning"
+)
+
+log = logging.getLogger("crdtmesh.sdk.host")
+
 
 class HostCalls:
     """The connection of one host for the calls of its turns.
@@ -53,6 +70,7 @@ class HostCalls:
     def __init__(self, endpoint: str) -> None:
         self.run = ""
         self._endpoint = endpoint
+        self._warned: set[tuple[str, str, str]] = set()
         self._stream: NodeStream | None = None
 
     @property
@@ -62,6 +80,15 @@ class HostCalls:
             self._stream = NodeStream((self._endpoint,), in_flight_max=IN_FLIGHT_MAX)
             self._stream.start()
         return self._stream
+
+    def warn_once(self, context: Context[Any], called: str, advice: str) -> None:
+        """Logs advice about a retry's nested call, once for each calling action."""
+        actor = context.ref.parent or context.ref.name
+        if (actor, context.action, advice) not in self._warned:
+            self._warned.add((actor, context.action, advice))
+            logs.event(
+                log, logging.WARNING, "turn.retried_call", actor=actor, action=context.action, called=called, why=advice
+            )
 
     async def close(self) -> None:
         """Ends the connection, if there is one."""
@@ -78,21 +105,34 @@ class TurnCalls:
         deadline: when the turn's caller stops waiting, on the event loop's clock.
         turn: the turn's number, or 0 if it blocks no other turn.
         waiting: the turns that wait for this turn, in the format of `WAITING_METADATA`.
+        retry: the retry policy of the turn's action, if it has one.
     """
 
-    __slots__ = ("_context", "_counts", "_deadline", "_host", "_turn", "_waiting")
+    __slots__ = ("_context", "_deadline", "_host", "_ids", "_retry", "_turn", "_waiting")
 
-    def __init__(self, host: HostCalls, context: Context[Any], deadline: float, turn: int, waiting: str) -> None:
+    def __init__(
+        self,
+        host: HostCalls,
+        context: Context[Any],
+        deadline: float,
+        turn: int,
+        waiting: str,
+        *,
+        retry: Retry | None = None,
+    ) -> None:
         self._host = host
         self._context = context
         self._deadline = deadline
         self._turn = turn
         self._waiting = waiting
-        self._counts: dict[tuple[ActorRef, str], int] | None = None
+        self._retry = retry
+        self._ids: CallIds | None = None
 
-    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None) -> Any:
+    def actor(self, system: Any, name: str, *, parent: str, timeout: float | None, operation_id: str = "") -> Any:
         """Returns a proxy for another actor; see `OwnName`."""
-        return proxy_of(self, system, name, parent, timeout)
+        commands = commands_of(system) if isinstance(system, type) else frozenset()
+        caller: Any = SimpleNamespace(invoke=partial(self.invoke, operation_id=operation_id, commands=commands))
+        return proxy_of(caller, system, name, parent, timeout)
 
     def history(self) -> AsyncGenerator[actors_pb2.HistoryResponse, None]:
         """Yields the running actor's own event history, page by page."""
@@ -103,7 +143,7 @@ class TurnCalls:
 
         return history_pages(unary, self._context.ref, 0, follow=False, timeout_s=0.0, is_own=True)
 
-    async def invoke(
+    async def invoke(  # noqa: PLR0913 - options by name
         self,
         system: str,
         actor: str,
@@ -113,14 +153,16 @@ class TurnCalls:
         parent: str = "",
         timeout: float | None = None,  # noqa: ASYNC109 - travels to the node
         returns: type[AnswerT] = ANY_CLASS,
+        operation_id: str = "",
+        commands: frozenset[str] = frozenset(),
     ) -> AnswerT:
-        """Calls an action and waits for its answer.
+        """Calls an action and waits for its answer. `commands` are the actions that are known to return nothing.
 
         Raises:
             CallError: one of its subclasses; a `Refused` that the handler doesn't catch propagates to the turn's
                 caller.
             PayloadError: the argument can't be encoded.
-            UnreadableAnswer: the action ran, and its answer can't be read or does not match `returns`.
+            UnreadableAnswer: the action ran, and its answer was not stored, can't be read or does not match `returns`.
         """
         target = ActorRef(system, actor, parent)
         deadline = self._deadline
@@ -128,8 +170,14 @@ class TurnCalls:
             timeout = JOB_TIMEOUT_S
         if timeout is not None:
             deadline = min(deadline, asyncio.get_running_loop().time() + timeout)
-        metadata = self._terms(target, action)
         type_url, payload = payloads.encode(argument)
+        metadata = {WAITING_METADATA: self._waiting_turns()}
+        if self._context.operation_id:
+            if self._ids is None:
+                self._ids = CallIds(self._context, repeats_calls=bool(self._retry and self._retry.repeat_calls))
+            call = self._ids.next(target, action, argument, (type_url, payload), operation_id)
+            metadata[OPERATION_METADATA] = call.operation_id
+            metadata[nested_calls.NESTED_METADATA] = call._replace(is_command=action in commands).encoded()
         type_url, payload = await self._host.stream.call(
             *(target, action),
             type_url=type_url,
@@ -138,16 +186,24 @@ class TurnCalls:
             metadata=metadata,
             caller=self._context.ref,
         )
+        mark, type_url = nested_calls.split_mark(type_url)
+        if mark:
+            self._advise(mark, f"{target} {action}")
+        if mark == nested_calls.NOT_STORED and action not in commands:
+            raise payloads.UnreadableAnswer(
+                f"{action}: an earlier attempt applied this call, but its result was not stored, because it was too "
+                f"large (the limit is {nested_calls.RESULT_BYTES_MAX} bytes) or came from a pipe or forward; "
+                "read it with another call"
+            )
         return answer_as(type_url, payload, returns, action, may_repeat=OPERATION_METADATA in metadata)
 
-    def _terms(self, target: ActorRef, action: str) -> dict[str, str]:
-        waiting, context = self._waiting, self._context
+    def _waiting_turns(self) -> str:
         if self._turn and self._host.run:
-            waiting = f"{waiting} {self._host.run}/{self._turn}".lstrip()
-        metadata = {WAITING_METADATA: waiting}
-        if outer := context.metadata.get(OPERATION_METADATA):
-            counts = self._counts = self._counts or {}
-            counts[target, action] = count = counts.get((target, action), 0) + 1
-            identity = "\x1f".join((outer, *context.ref, *target, action, str(count)))
-            metadata[OPERATION_METADATA] = hashlib.sha256(identity.encode()).hexdigest()[:32]
-        return metadata
+            return f"{self._waiting} {self._host.run}/{self._turn}".lstrip()
+        return self._waiting
+
+    def _advise(self, mark: str, called: str) -> None:
+        if mark == nested_calls.DIVERGED:
+            self._host.warn_once(self._context, called, _OTHER_ARGUMENT)
+        elif RAISED_METADATA in self._context.metadata and (self._retry is None or self._retry.repeat_calls is None):
+            self._host.warn_once(self._context, called, _SKIPPED)

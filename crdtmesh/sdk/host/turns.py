@@ -388,7 +388,8 @@ class Turns:
             deadline = self._now_s() + (TIMEOUT_DEFAULT_S if timeout_s is None else timeout_s)
         # for deadlock detection; jobs and stateless streams do not block their actor, so they pass 0
         waits = turn if self._table.records.get(record.ref) is record else 0
-        return TurnCalls(self._calls, context, deadline, waits, waiting)
+        action = record.spec.actions.get(context.action)
+        return TurnCalls(self._calls, context, deadline, waits, waiting, retry=None if action is None else action.retry)
 
     def _arm(self, turn: int, timeout_s: float | None) -> None:
         """Assigns the current task to a turn, so that a cancellation or the deadline can cancel it."""

@@ -6,7 +6,7 @@ A job that crashes its host takes the other jobs of that host with it. `registry
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from crdtmesh.common.call_metadata import ATTEMPT_METADATA
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
 from crdtmesh.common.retry_policy import RetryPolicy
 from crdtmesh.runtime.durable.jobs import records
 from crdtmesh.runtime.durable.jobs.agreement import JobAgreement
@@ -130,6 +130,10 @@ class Attempts:
         metadata = dict(call.metadata)
         if job.attempt != 1:
             metadata[ATTEMPT_METADATA] = str(job.attempt)
+        if job.failures or job.generation:
+            metadata[RAISED_METADATA] = f"{job.generation}.{job.failures}"
+        if records.SCOPED_NOTE in call.about.notes:
+            metadata[SCOPE_METADATA] = str(job.asked_ms)
         self._last_call += 1
         extra = CallExtra(metadata, call.caller)
         request = (self._last_call, call.actor, call.action, call.type_url, call.payload, 0, extra)

@@ -58,6 +58,9 @@ FINAL: Final = "final:"
 
 LEGACY_KEYS: Final = ("job", "keeper", "run", "end", "more")
 
+SCOPED_NOTE: Final = "scoped"
+"""Marks the call of a job whose attempts get `SCOPE_METADATA`. Jobs from version 0.2.0 keep the ids of their calls."""
+
 GENERATION_NOTE: Final = "generation"
 """The key in a job's `CallDetails.notes` that counts how often the job has become a dead letter.
 

@@ -10,6 +10,7 @@ from crdtmesh.common.call_metadata import (
     JOB_PRIORITY_METADATA,
     JOB_TIMEOUT_METADATA,
     JOB_TTL_METADATA,
+    STORE_METADATA,
 )
 from crdtmesh.common.levels import OPERATION_METADATA
 from crdtmesh.crdts.core.values import PlainValue
@@ -18,11 +19,10 @@ from crdtmesh.replication.agreement.ballots import NO_BALLOT
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.replication.options import TTL_MS_MAX
 from crdtmesh.replication.state.operation_ids import OPERATION_ID_CHARS_MAX
-from crdtmesh.runtime.durable.jobs.records import BALLOT, SUBMITTED, Job, key_of
+from crdtmesh.runtime.durable.jobs.records import BALLOT, SCOPED_NOTE, SUBMITTED, Job, key_of
 from crdtmesh.runtime.durable.jobs.store import JobStore
 from crdtmesh.runtime.durable.task import TIME_MS_MAX, ScheduledCall
 from crdtmesh.runtime.errors import ErrorCode, Outcome
-from crdtmesh.runtime.messages import NO_PAYLOAD
 from crdtmesh.runtime.registry.instances import Instances
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.records import Turn
@@ -63,6 +63,7 @@ class Submissions:
         _, actor, action, type_url, payload, _, extra = turn.call
         assert extra is not None
         metadata = dict(extra.metadata)
+        metadata.pop(STORE_METADATA, None)
         name = metadata[JOB_METADATA]
         is_new = metadata.pop(JOB_NEW_METADATA, None) == name
         try:
@@ -84,6 +85,8 @@ class Submissions:
             metadata[OPERATION_METADATA] = name
             job = self._first_version(job, is_new=is_new) if known is None else known.job
             notes: dict[str, PlainValue] = {**numbers, ASKED_NOTE: job.asked_ms}
+            if self._kernel.gate.is_open:
+                notes[SCOPED_NOTE] = 1
             about = CallDetails(CallKind.JOB, extra.by, notes)
             call = ScheduledCall(job.call_key, actor, action, type_url, payload, metadata, extra.caller, about)
             try:
@@ -92,7 +95,8 @@ class Submissions:
             except (CrdtError, ReplicationError) as error:
                 problem = refusal(error)
         if problem is None:
-            self._replies.hold(turn, NO_PAYLOAD, b"")
+            stored = job if known is None else known.job
+            self._replies.hold_stored(turn, key_of(name), stored.call_key, now_ns=now_ns)
         else:
             self._replies.fail(turn, problem[0], Outcome.NOT_APPLIED, problem[1])
 

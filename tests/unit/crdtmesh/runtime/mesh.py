@@ -325,7 +325,7 @@ class Host:
         copies: the states as plain values, each an integer or a set.
         queue: states and turns that were read but not processed yet.
         updates: all state updates that it received.
-        released, cancelled: the releases and cancellations that it received.
+        released, cancelled, recalled: the releases, cancellations and recalls that it received.
     """
 
     node: Node
@@ -335,6 +335,7 @@ class Host:
     updates: list[StateUpdate] = field(default_factory=list)
     released: list[ActorAddress] = field(default_factory=list)
     cancelled: list[int] = field(default_factory=list)
+    recalled: list[int] = field(default_factory=list)
 
     def take(self) -> list[SeenTurn]:
         """Reads the node's messages and returns the new turns, which wait in `queue` until `run`."""
@@ -343,6 +344,7 @@ class Host:
             self.released.extend(columns.released)
             self.updates.extend(columns.states)
             self.cancelled.extend(columns.cancelled)
+            self.recalled.extend(columns.recalled)
             turns = zip(
                 columns.turns, columns.actors, columns.actions, columns.payloads, columns.timeouts_ms, strict=True
             )

@@ -3,9 +3,16 @@
 import pytest
 
 from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.common.nested_calls import NESTED_METADATA, REPLAYED, NestedCall
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.levels import LOCAL
-from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, OPERATION_ID_MS
+from crdtmesh.replication.state.operation_ids import (
+    ANSWER_BYTES_MAX,
+    OPERATION_ID_MS,
+    OPERATION_IDS_PER_KEY_MAX,
+    PRUNE_EVERY,
+    IdSource,
+)
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.errors import ErrorCode, Outcome
 from crdtmesh.runtime.messages import STATE_REPEATED, CallExtra, TurnEffects
@@ -212,3 +219,29 @@ def test_stateless_actor_refuses_operation_ids() -> None:
     assert ErrorCode.INVALID_REQUEST == failure.code
     assert "no state" in failure.message
     assert [] == host.take()
+
+
+@pytest.mark.parametrize("type_name", ["PNCounter", None])
+def test_ids_of_tasks_displace_each_other_but_not_those_of_clients(type_name: str | None) -> None:
+    node = Node()
+    host = node.connect(definition(TILL, type_name, is_stateful=True))
+    node.enlist("a")
+    once(node, TILL, "echo")
+    answer(host, one(host), b"95")
+    for number in range(OPERATION_IDS_PER_KEY_MAX + 2 * PRUNE_EVERY):
+        node.call(
+            TILL, "echo", timeout_ms=1_000, extra=CallExtra({OPERATION_METADATA: f"task-{number}"}, None, is_kept=True)
+        )
+        answer(host, one(host))
+    assert b"95" == node.reply(once(node, TILL, "echo")).payload
+    assert [IdSource.TASK] == list(node.replica.evicted_ids)
+
+
+def test_nested_call_that_was_applied_before_the_upgrade_is_replayed() -> None:
+    node = Node()
+    host = node.connect()
+    once(node, name="old")
+    host.run_all()
+    metadata = {OPERATION_METADATA: "new", NESTED_METADATA: NestedCall("new", "old").encoded()}
+    assert REPLAYED + TYPE_URL == node.reply(node.call(STOCK, "increment", extra=CallExtra(metadata, None))).type_url
+    assert 1 == node.value(STOCK_KEY)

@@ -4,7 +4,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.common.call_metadata import CALL_ID_METADATA, SCOPE_METADATA
 from crdtmesh.common.levels import LOCAL, OPERATION_METADATA
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
@@ -47,7 +47,7 @@ def test_delayed_call_is_acknowledged_when_on_disk_and_runs_when_due() -> None:
     assert [] == host.take()
     node.advance(1)
     ((columns,),) = node.turns.values()
-    assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY}, STOCK, is_kept=True)]) == (
+    assert ([b"x"], [CallExtra({"trace": "1", OPERATION_METADATA: ANY, SCOPE_METADATA: ""}, STOCK, is_kept=True)]) == (
         columns.payloads,
         [extra for _, extra in columns.extras],
     )

@@ -6,6 +6,7 @@ from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.runtime.address import ActorAddress
 from crdtmesh.runtime.definition import Channel, Kind
+from crdtmesh.runtime.durable.messages.source import TAKEN_MAX
 from crdtmesh.runtime.errors import ErrorCode
 from crdtmesh.runtime.messaging.consumers import WINDOW_MAX
 from crdtmesh.runtime.workflow import Broadcast
@@ -176,3 +177,67 @@ def test_ordered_delivery_continues_if_one_copy_of_a_retried_publish_is_removed(
     (turn,) = [turn] if is_running else host.take()
     host.answer([], [(turn.number, "not now", ErrorCode.HANDLER_ERROR)])
     assert [[("book", 0), ("book", 1)]] == consume([host], lambda: node.advance(1_000), 6)
+
+
+def test_prefetched_messages_are_recalled_only_for_an_idle_consumer():
+    node = keeping()
+    slow = node.connect(listening())
+    send(node, *range(10))
+    consume([], lambda: node.advance(250), 4)
+    held = [turn.number for turn in slow.take()]
+    assert [] == slow.recalled
+    added = node.connect(listening())
+    consume([], lambda: node.advance(250), 4)
+    slow.take()
+    assert held == slow.recalled
+    slow.answer([], [(number, "", ErrorCode.NO_HOST) for number in held[1:]])
+    assert [[("echo", number) for number in range(1, 10)]] == consume([added], lambda: node.advance(100), 3)
+
+
+def test_stopping_node_recalls_messages_from_a_peer_and_starts_no_further_one():
+    a, b = keeping("a"), keeping("b")
+    hosts = [a.connect(listening()), b.connect(listening())]
+    link_voters(a, b)
+    run(6_000, a, b)
+    send(a, *range(20))
+    consume([], lambda: run(50, a, b), 5)
+    held = [[turn.number for turn in host.take()] for host in hosts]
+    owner = max((a, b), key=lambda node: node.runtime.open_calls(1)[1])
+    owner.runtime.finish_tasks()
+    consume([], lambda: run(50, a, b), 5)
+    for host, numbers in zip(hosts, held, strict=True):
+        host.queue.clear()
+        assert [] == host.take()
+        assert 10 == len(numbers)
+        assert numbers == host.recalled
+        host.answer([], [(number, "", ErrorCode.NO_HOST) for number in numbers])
+    assert [[], []] == consume(hosts, lambda: run(200, a, b), 3)
+    assert not owner.runtime.has_tasks()
+
+
+def test_consumers_with_different_prefetch_limits_hold_at_most_their_limits():
+    node = keeping()
+    hosts = [node.connect(listening(prefetch=prefetch)) for prefetch in (1, 3)]
+    send(node, *range(20))
+    node.advance(1)
+    assert [1, 3] == [len(acknowledge(host)) for host in hosts]
+
+
+def test_exclusive_readers_keep_one_consumer():
+    node = keeping()
+    hosts = [node.connect(listening(is_exclusive=True)) for _ in range(2)]
+    send(node, *range(10))
+    assert [0, 10] == sorted(map(len, consume(hosts, lambda: node.advance(25), 1)))
+
+
+def test_messages_that_wait_for_a_retry_do_not_block_later_messages():
+    node = keeping()
+    host = node.connect(listening())
+    send(node, *range(TAKEN_MAX + 10))
+    seen = set()
+    for _ in range(40):
+        node.advance(1)
+        turns = host.take()
+        seen.update(turn.payload for turn in turns)
+        host.answer([], [(turn.number, "refused", ErrorCode.HANDLER_ERROR) for turn in turns])
+    assert TAKEN_MAX + 10 == len(seen)

@@ -1,0 +1,64 @@
+"""What a host and a node tell each other about a *nested call*: a call that a handler makes and waits for.
+
+If the calling turn has an operation id, the host derives an id for the call (`sdk.host.call_ids`), and describes it in
+the metadata `NESTED_METADATA`. The node may then put one of the marks below in front of the reply's type URL. That
+field passes unchanged through all nodes, and only a host that has sent the description gets a mark.
+"""
+
+from typing import Final, NamedTuple
+
+NESTED_METADATA: Final = "crdtmesh.nested"
+
+REPLAYED: Final = "replayed:"
+"""An earlier attempt applied the call, and the reply is its stored result."""
+
+NOT_STORED: Final = "not-stored:"
+"""An earlier attempt applied the call, and its result was not stored."""
+
+DIVERGED: Final = "diverged:"
+"""The call has written, and an earlier attempt wrote with another argument in its place."""
+
+RESULT_BYTES_MAX: Final = 8 * 1024
+"""The largest result that is stored for a retry."""
+
+FAMILY_CHARS: Final = 12
+"""The ids of one task's calls of one action have a common prefix of this length."""
+
+
+class NestedCall(NamedTuple):
+    """The description of a nested call.
+
+    Attributes:
+        operation_id: the call's id. An older node passes unknown metadata on to effects, where it must not apply.
+        earlier_id: the id under which an attempt on version 0.2.0 would have made the call; empty if there is no other.
+        position: in a retry, how many calls of this action the attempt has made, including this one; otherwise 0.
+        is_command: the action returns nothing, so the call is not a read, even if it changes nothing.
+    """
+
+    operation_id: str
+    earlier_id: str = ""
+    position: int = 0
+    is_command: bool = False
+
+    def encoded(self) -> str:
+        """Returns the value of `NESTED_METADATA`."""
+        return f"{self.operation_id},{self.earlier_id},{self.position},{int(self.is_command)}"
+
+
+def parse_nested(text: str, operation_id: str) -> NestedCall | None:
+    """Parses a value of `NESTED_METADATA`. Returns None if it is malformed, or describes another call."""
+    fields = text.split(",", 4)
+    if len(fields) < 4:
+        return None
+    own_id, earlier_id, position, is_command = fields[:4]
+    if not own_id or own_id != operation_id or not position.isdecimal() or len(position) > 9:
+        return None
+    return NestedCall(own_id, earlier_id, int(position), is_command == "1")
+
+
+def split_mark(type_url: str) -> tuple[str, str]:
+    """Splits a reply's type URL into its mark, which may be empty, and the URL itself."""
+    for mark in (REPLAYED, NOT_STORED, DIVERGED):
+        if type_url.startswith(mark):
+            return mark, type_url.removeprefix(mark)
+    return "", type_url

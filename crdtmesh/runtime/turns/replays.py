@@ -1,0 +1,55 @@
+"""What is stored with a turn's operation id, and what a retry gets back.
+
+A client's retry always gets the first reply. A nested call (`common.nested_calls`) differs in three ways: a read is not
+recorded, a larger result is stored, and the reply tells the calling host what happened.
+"""
+
+from crdtmesh.common.nested_calls import DIVERGED, FAMILY_CHARS, NOT_STORED, REPLAYED, RESULT_BYTES_MAX
+from crdtmesh.replication.outputs import EntryKey
+from crdtmesh.replication.replica import Replica
+from crdtmesh.replication.state.operation_ids import ANSWER_BYTES_MAX, Answer, count_with_prefix, has_room, ids_key
+from crdtmesh.runtime.messages import STATE_REPEATED
+from crdtmesh.runtime.registry.records import Turn
+
+
+def must_record(turn: Turn) -> bool:
+    """Whether a turn that left the state unchanged still has to record its operation id."""
+    if not turn.operation_id:
+        return False
+    nested = turn.nested
+    return nested is None or nested.is_command or turn.workflow is not None or bool(turn.outbox_calls)
+
+
+def may_store(replica: Replica, turn: Turn, type_url: str, payload: bytes) -> bool:
+    """Whether a result is small enough to be stored with the turn's operation id."""
+    size_bytes = len(type_url) + len(payload)
+    if size_bytes <= ANSWER_BYTES_MAX:
+        return True
+    key = None if turn.activation is None else turn.activation.key
+    if key is None or turn.nested is None or len(payload) > RESULT_BYTES_MAX:
+        return False
+    return has_room(replica.read(ids_key(key)), size_bytes)
+
+
+def known_ids(turn: Turn) -> list[str]:
+    """Returns the ids under which an earlier attempt of a call may be recorded."""
+    nested = turn.nested
+    return [turn.operation_id, nested.earlier_id] if nested is not None and nested.earlier_id else [turn.operation_id]
+
+
+def replayed(turn: Turn, answer: Answer) -> tuple[str, bytes]:
+    """Returns the reply to a call that an earlier attempt has applied."""
+    if turn.nested is None:
+        return answer.type_url, answer.payload
+    return NOT_STORED if answer.type_url == STATE_REPEATED else REPLAYED + answer.type_url, answer.payload
+
+
+def mark_of(replica: Replica, turn: Turn, key: EntryKey) -> str:
+    """Returns `DIVERGED` if a task has written through this action more often than this attempt has called it."""
+    nested = turn.nested
+    if nested is None or not nested.position or not turn.has_written:
+        return ""
+    if turn.workflow is not None and turn.workflow.route is not None:  # the result goes to another actor
+        return ""
+    count = count_with_prefix(replica.read(ids_key(key)), turn.operation_id[:FAMILY_CHARS])
+    return DIVERGED if count > nested.position else ""

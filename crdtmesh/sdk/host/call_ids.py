@@ -1,0 +1,67 @@
+"""Derives the operation ids of a turn's nested calls, so that a retry of the turn applies each write once.
+
+A call is identified by the turn's operation id, its target, its action, and how many such calls came before it. That
+suits a turn that starts from the same state in every attempt. A job or another task of a stateless actor may resume
+from a checkpoint instead, so that its first call is not the first call of the earlier attempt. The node marks such a
+turn with `SCOPE_METADATA`, and the argument is then part of a call's identity.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from typing import Any
+
+from google.protobuf.message import Message
+
+from crdtmesh.common.call_metadata import RAISED_METADATA, SCOPE_METADATA
+from crdtmesh.common.nested_calls import FAMILY_CHARS, NestedCall
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.wire import payloads
+
+
+class CallIds:
+    """The ids of the nested calls of one attempt. It keeps about 150 bytes for each distinct call.
+
+    Args:
+        context: the context of a turn that has an operation id.
+        repeats_calls: an attempt that follows an exception gets new ids; see `Retry`.
+    """
+
+    def __init__(self, context: Context[Any], *, repeats_calls: bool) -> None:
+        self._turn: tuple[str, ...] = (context.operation_id, *context.ref)
+        if repeats_calls and RAISED_METADATA in context.metadata:
+            self._turn += (context.metadata[RAISED_METADATA],)
+        self._scope = context.metadata.get(SCOPE_METADATA)
+        self._is_retry = context.attempt > 1
+        self._counts: Counter[str] = Counter()
+
+    def next(self, target: ActorRef, action: str, argument: Any, encoded: tuple[str, bytes], name: str) -> NestedCall:
+        """Returns the id of the next call. A `name` that the program has chosen takes the place of the argument."""
+        family = _digest(*self._turn, *target, action, self._scope or "")
+        position = self._count(family)
+        by_position = _digest(*self._turn, *target, action, str(position))
+        if self._scope is None and not name:
+            return NestedCall(by_position)
+        call = _digest(family, "name", name) if name else _digest(family, _fingerprint(argument, *encoded))
+        operation_id = family[:FAMILY_CHARS] + _digest(call, str(self._count(call)))[FAMILY_CHARS:]
+        return NestedCall(operation_id, by_position, position if self._is_retry and not name else 0)
+
+    def _count(self, key: str) -> int:
+        self._counts[key] += 1
+        return self._counts[key]
+
+
+def _digest(*parts: str) -> str:
+    return hashlib.sha256("\x1f".join(parts).encode()).hexdigest()[:32]
+
+
+def _fingerprint(argument: Any, type_url: str, payload: bytes) -> str:
+    """Hashes an argument, ignoring the order of keys, which may differ between processes."""
+    if isinstance(argument, Message):
+        payload = argument.SerializeToString(deterministic=True)
+    elif type_url == payloads.JSON_TYPE_URL:
+        payload = json.dumps(payloads.decode(type_url, payload), sort_keys=True).encode()
+    return hashlib.sha256(payload).hexdigest()
