@@ -16,10 +16,11 @@ from crdtmesh.runtime.durable.witnesses import Witnesses
 from crdtmesh.runtime.messages import CallFailure, TaskGuard
 from crdtmesh.runtime.registry.lease_view import LeaseView
 from crdtmesh.runtime.registry.records import Activation
+from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.task_pins import Admission, TaskPins
 from simulations.planted.patching import Patch
 from simulations.planted.replication import Planted
-from simulations.tasks import stories
+from simulations.tasks import orderly_stops, stories
 
 
 def start_tasks_without_a_lease(patch: Patch) -> None:
@@ -157,6 +158,16 @@ def count_no_attempt(patch: Patch) -> None:
     patch.setattr(Dispatcher, "_decide", decide)
 
 
+def recall_no_task(patch: Patch) -> None:
+    """Violates: a node that stops takes back the tasks that its hosts have not started."""
+    patch.setattr(Turns, "recall", lambda self, turn: None)
+
+
+def preempt_a_running_task(patch: Patch) -> None:
+    """Violates: a single-writer actor finishes its running task before it moves."""
+    patch.setattr(Dispatcher, "runs_tasks", lambda self, actor: False)
+
+
 PLANTED: Sequence[Planted] = (
     Planted(adopt_a_state_without_catching_up, history=stories.next_owner_lacks_a_removal),
     Planted(cancel_without_asking_the_owner, history=stories.running_call_is_cancelled),
@@ -166,6 +177,8 @@ PLANTED: Sequence[Planted] = (
     Planted(ignore_the_stand_in, history=stories.one_of_two_returns),
     Planted(leave_the_tasks_of_the_other_voter, history=stories.one_of_two_returns),
     Planted(pin_no_task, history=stories.operation_id_expires),
+    Planted(preempt_a_running_task, history=orderly_stops.single_writer_returns_with_a_backlog),
+    Planted(recall_no_task, history=orderly_stops.owner_restarts_with_a_backlog),
     Planted(run_all_tasks_without_a_majority, history=stories.owner_is_isolated),
     Planted(run_no_task_without_a_majority, history=stories.owner_is_isolated),
     Planted(stand_in_beside_a_majority, history=stories.node_without_a_host_reaches_only_the_owner),

@@ -1,0 +1,50 @@
+"""Directed runs for the rule of orderly stops: only work that is still running at the drain timeout is repeated.
+
+Random runs excuse every repetition on a node that went down. Here nothing fails, and all handlers are far shorter than
+the drain timeout, so each call must run exactly once.
+"""
+
+import random
+from typing import Final
+
+from simulations.tasks.actors import PORTER, TALLY, VAULT
+from simulations.tasks.stories import Story, _story
+
+DRAIN_TIMEOUT_S: Final = 5.0
+
+
+def owner_restarts_with_a_backlog(seed: int) -> list[str]:
+    """A node stops while its host has prefetched more calls than it can run in the drain timeout."""
+    return _restart_during_a_backlog(seed, (TALLY, PORTER)[seed % 2])
+
+
+def single_writer_returns_with_a_backlog(seed: int) -> list[str]:
+    """A single-writer actor moves away from a node that stops, and moves back while one of its calls is running."""
+    return _restart_during_a_backlog(seed, VAULT)
+
+
+def _restart_during_a_backlog(seed: int, target: str) -> list[str]:
+    rng = random.Random(seed)
+    with _story(seed, target) as story:
+        tasks = [story.submit(story.others[0], work_ms=rng.randint(500, 2_000)) for _ in range(20)]
+        story.advance(rng.uniform(1, 3))
+        _stop(story, story.owner)
+        story.wait_for(lambda: any(run.node != story.owner for task in tasks for run in task.runs), 30)
+        story.cluster.restart(story.owner)
+        story.wait_for(lambda: all(task.has_succeeded for task in tasks), 60)
+        story.advance(3)
+        return story.verdict(*tasks)
+
+
+def _stop(story: Story, name: str) -> None:
+    """Drains a node as `crdtmesh.node.shutdown` does, and ends its process."""
+    node = story.cluster.nodes[name]
+
+    async def drain() -> None:
+        await node.engine.finish_jobs()
+        await node.engine.drain()
+
+    node.loop.call_soon(lambda: node.loop.create_task(drain()))
+    story.wait_for(lambda: node.engine.runtime.is_drained, DRAIN_TIMEOUT_S)
+    story.advance(0.2)  # a real node syncs its disk and flushes its links
+    story.cluster.crash(name, wipe=False)
