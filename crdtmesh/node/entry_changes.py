@@ -29,7 +29,7 @@ async def changes_of(engine: Engine, key: EntryKey, count: int, *, system: str) 
         CommitLost: this node's disk failed.
     """
     replica = engine.replica
-    named = named_entry(replica, key, system=system)
+    named = named_entry(engine, key, system=system)
     names = _runs(replica)
     changes = []
     for change in replica.changes(named, count or COUNT_DEFAULT):

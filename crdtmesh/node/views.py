@@ -17,7 +17,6 @@ from crdtmesh.node.security.security import NodeSecurity
 from crdtmesh.node.voting.bootstrapper import Bootstrapper
 from crdtmesh.node.voting.voters import Voters
 from crdtmesh.node.warnings.table import Condition
-from crdtmesh.node.work import WARNINGS_MAX
 from crdtmesh.observability.descriptors import descriptors
 from crdtmesh.observability.memory import MemoryWatch
 from crdtmesh.observability.metrics import VoterGauges
@@ -34,6 +33,9 @@ EXPLAIN_TIMEOUT_NS: Final = 5_000_000_000
 
 # Share of the file descriptor limit at which `status` warns. At the limit, `status` could no longer connect.
 DESCRIPTORS_SHARE_MAX: Final = 0.9
+
+# The most warnings about unreadable work. `crdtmesh calls` shows the rest.
+UNREADABLE_SHOWN_MAX: Final = 5
 
 _HOUR_MS: Final = 3_600_000
 
@@ -156,7 +158,7 @@ def warnings_of(
         hours = (wall_clock_ms() - since_ms) // _HOUR_MS
         if hours or messages > COUNT_MAX // 2:  # longer than a restart takes, or approaching the limit
             yield Condition.LISTENER_AWAY.says(actor=str(actor), messages=messages, hours=hours)
-    for report in engine.woken().unreadable_work()[:WARNINGS_MAX]:
+    for report in engine.woken().unreadable_work()[:UNREADABLE_SHOWN_MAX]:
         yield Condition.WORK_UNREADABLE.says(target=f"{report.actor} {report.action}", reason=report.message)
     yield from security.warnings()
     yield from membership.warnings(voters.everyone(), linked={link.peer for link in manager.links()})
@@ -222,13 +224,14 @@ async def _digest(replica: Replica, system: str) -> str:
     return digest.hex()
 
 
-def named_entry(replica: Replica, key: EntryKey, *, system: str) -> EntryKey:
+def named_entry(engine: Engine, key: EntryKey, *, system: str) -> EntryKey:
     """Completes a key whose type or system was omitted. `system` is the default system.
 
     Raises:
         TypeUnclear: the key has no type, and there is not exactly one entry under it.
     """
-    system = key.system or system
+    replica, system = engine.replica, key.system or system
+    key = key._replace(key=engine.runtime.instances.aliases.key(system, key.key))
     known = (EntryKey(system, key.key, name) for name in replica.types_of(system, key.key))
     types = [key.type_name] if key.type_name else [each.type_name for each in known if replica.read(each)]
     if len(types) != 1:
@@ -239,7 +242,7 @@ def named_entry(replica: Replica, key: EntryKey, *, system: str) -> EntryKey:
 
 async def explained(engine: Engine, key: EntryKey, peer: str, *, system: str) -> tuple[Explanation, Explanation | None]:
     """Explains an entry; see `ClusterView.explain`. `system` is the default for a key without one."""
-    named = named_entry(engine.replica, key, system=system)
+    named = named_entry(engine, key, system=system)
     explanation = await engine.requests.explained(named)
     await engine.committed()
     if not peer:

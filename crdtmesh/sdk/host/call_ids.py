@@ -11,11 +11,13 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import Counter
+from collections.abc import Mapping
 from typing import Any
 
 from google.protobuf.message import Message
 
 from crdtmesh.common.call_metadata import RAISED_METADATA, SCOPE_METADATA
+from crdtmesh.common.entry_keys import INSTANCE_SEPARATOR
 from crdtmesh.common.nested_calls import FAMILY_CHARS, NestedCall
 from crdtmesh.sdk.actors.context import Context
 from crdtmesh.sdk.transport.refs import ActorRef
@@ -28,10 +30,12 @@ class CallIds:
     Args:
         context: the context of a turn that has an operation id.
         repeats_calls: an attempt that follows an exception gets new ids; see `Retry`.
+        aliases: see `TurnBatch.aliases`. Ids use stored names, because a release with new names may make the retry.
     """
 
-    def __init__(self, context: Context[Any], *, repeats_calls: bool) -> None:
-        self._turn: tuple[str, ...] = (context.operation_id, *context.ref)
+    def __init__(self, context: Context[Any], *, repeats_calls: bool, aliases: Mapping[str, str]) -> None:
+        self._aliases = aliases
+        self._turn: tuple[str, ...] = (context.operation_id, *self._stored(context.ref))
         if repeats_calls and RAISED_METADATA in context.metadata:
             self._turn += (context.metadata[RAISED_METADATA],)
         self._scope = context.metadata.get(SCOPE_METADATA)
@@ -40,6 +44,8 @@ class CallIds:
 
     def next(self, target: ActorRef, action: str, argument: Any, encoded: tuple[str, bytes], name: str) -> NestedCall:
         """Returns the id of the next call. A `name` that the program has chosen takes the place of the argument."""
+        target = self._stored(target)
+        action = self._stored_name(target.system, target.parent or target.name, action)
         family = _digest(*self._turn, *target, action, self._scope or "")
         position = self._count(family)
         by_position = _digest(*self._turn, *target, action, str(position))
@@ -48,6 +54,14 @@ class CallIds:
         call = _digest(family, "name", name) if name else _digest(family, _fingerprint(argument, *encoded))
         operation_id = family[:FAMILY_CHARS] + _digest(call, str(self._count(call)))[FAMILY_CHARS:]
         return NestedCall(operation_id, by_position, position if self._is_retry and not name else 0)
+
+    def _stored(self, actor: ActorRef) -> ActorRef:
+        if actor.parent:
+            return actor._replace(parent=self._stored_name(actor.system, "", actor.parent))
+        return actor._replace(name=self._stored_name(actor.system, "", actor.name))
+
+    def _stored_name(self, system: str, actor: str, name: str) -> str:
+        return self._aliases.get(INSTANCE_SEPARATOR.join((system, actor, name)), name)
 
     def _count(self, key: str) -> int:
         self._counts[key] += 1

@@ -65,10 +65,12 @@ class HostCalls:
 
     Attributes:
         run: identifies the node's current process, received at registration; empty if an older node sends none.
+        aliases: the stored names of renamed actors and actions, received at registration.
     """
 
     def __init__(self, endpoint: str) -> None:
         self.run = ""
+        self.aliases: dict[str, str] = {}
         self._endpoint = endpoint
         self._warned: set[tuple[str, str, str]] = set()
         self._stream: NodeStream | None = None
@@ -174,7 +176,11 @@ class TurnCalls:
         metadata = {WAITING_METADATA: self._waiting_turns()}
         if self._context.operation_id:
             if self._ids is None:
-                self._ids = CallIds(self._context, repeats_calls=bool(self._retry and self._retry.repeat_calls))
+                self._ids = CallIds(
+                    self._context,
+                    repeats_calls=bool(self._retry and self._retry.repeat_calls),
+                    aliases=self._host.aliases,
+                )
             call = self._ids.next(target, action, argument, (type_url, payload), operation_id)
             metadata[OPERATION_METADATA] = call.operation_id
             metadata[nested_calls.NESTED_METADATA] = call._replace(is_command=action in commands).encoded()

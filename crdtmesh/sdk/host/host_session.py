@@ -170,6 +170,7 @@ class HostSession:
             # An older node would run the actor with an empty state.
             raise RegistrationRefused(f"the actors of {self._system.name!r}: was= needs version 0.3.0 on all nodes")
         self._calls.run = first.node
+        self._calls.aliases = dict(first.aliases)
         self.is_registered = True
         self._on_registered()
         self._turns.accept(first)
