@@ -266,7 +266,8 @@ class Ownership:
             del self._held[name]
             holding = None
         if record is None or record.owner != self._node:
-            if proposed == self._node and (record is None or self._may_replace(record.owner)):
+            # Every node checks the owner, because its requests tell the proposed node which links are missing.
+            if (record is None or self._may_replace(record.owner)) and proposed == self._node:
                 self._write(name, record, self._node, "" if record is None else record.owner)
             return False
         if proposed != self._node and self._may_transfer(queue, proposed):

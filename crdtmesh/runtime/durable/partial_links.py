@@ -60,12 +60,13 @@ class PartialLinks:
 
     def check_soon(self) -> None:
         """Handles a sign that a live node may lack a link."""
-        if self._offers.live or self._offers.minority:
+        if self._offers.live or self._routes.reachable:
             self._kernel.timers.arm_by(TimedTask.LINKS, self._kernel.now_ns + ASK_NS)
 
     def tick(self, *, now_ns: int) -> None:
         """Updates the minority nodes: those that have lacked links to a majority for `GRACE_NS`."""
-        lacking = [node for node in sorted(self._offers.live) if self.witnesses.lacks_majority(node)]
+        nodes = self._offers.live.union(self._routes.reachable)
+        lacking = [node for node in sorted(nodes) if self.witnesses.lacks_majority(node)]
         if lacking and not (self._kernel.gate.is_open and self._kernel.lease.is_current):
             lacking = []
         self._lacking_since_ns = {node: self._lacking_since_ns.get(node, now_ns) for node in lacking}
