@@ -85,4 +85,4 @@ def test_trees_with_different_branches_converge_in_small_batches(seed: int) -> N
             target.add([step.data for step in steps])
             after = steps[-1].name
     assert one.checksum == other.checksum
-    assert one.base(0).bounds == other.base(0).bounds
+    assert one.base(0).flat() == other.base(0).flat()

@@ -24,31 +24,57 @@ class UnknownBase(CodecError):
 class Base:
     """One version of a shard's base.
 
+    Only the newest version holds its intervals, at 16 bytes each. An older version follows the steps to the newest, so
+    a context that is kept for long does not keep a copy alive. A worker thread may read a version while it advances.
+
     Attributes:
         name: identifies the dots on all nodes.
-        bounds: the intervals, at 16 bytes each.
         count: the number of dots.
-        step: leads to the next version, so that older contexts can be converted cheaply.
+        intervals: the number of intervals.
+        step: leads to the next version.
     """
 
-    __slots__ = ("bounds", "count", "name", "step")
+    __slots__ = ("_bounds", "count", "intervals", "name", "step")
 
     def __init__(self, name: bytes, bounds: array[int], count: int) -> None:
         self.name: Final = name
-        self.bounds: Final = bounds
+        self._bounds: array[int] | None = bounds
         self.count: Final = count
+        self.intervals: Final = len(bounds) // 2
         self.step: Step | None = None
 
+    def has(self, dot: int) -> bool:
+        """Returns whether a dot is in this version."""
+        bounds = self._bounds
+        return bool(self.among([dot, dot + 1])) if bounds is None else bisect_right(bounds, dot) & 1 == 1
+
+    def among(self, wanted: list[int]) -> list[int]:
+        """Returns the parts of some intervals that are in this version."""
+        version = self
+        changed: list[int] = []
+        while (bounds := version._bounds) is None:
+            assert version.step is not None
+            version, gained, lost = version.step
+            changed = toggle(changed, within(wanted, toggle(gained, lost)))
+        found = within(bounds, wanted)
+        return toggle(found, changed) if changed else found
+
+    def flat(self) -> list[int]:
+        """Returns all intervals."""
+        return self.among([0, 1 << 64])
+
     def advance(self, name: bytes, toggled: list[int]) -> Base:
-        """Returns the next version, in which the membership of the `toggled` dots is inverted."""
-        lost = within(self.bounds, toggled)
+        """Returns the version after this newest one, in which the membership of the `toggled` dots is inverted."""
+        bounds = self._bounds
+        assert bounds is not None
+        lost = within(bounds, toggled)
         gained = toggle(toggled, lost)
-        bounds = self.bounds[:] if toggled else self.bounds
         if toggled:
             start = bisect_left(bounds, toggled[0])
-            bounds[start:] = array("Q", toggle(bounds[start:], toggled))
+            bounds = bounds[:start] + array("Q", toggle(bounds[start:], toggled))
         following = Base(name, bounds, self.count + count_dots(gained) - count_dots(lost))
         self.step = Step(following, gained, lost)
+        self._bounds = None
         return following
 
 

@@ -87,17 +87,17 @@ class CausalContext:
             return
         if self.base is not None:
             self.base, self.bounds, self.holes = against_newest(self.base, self.bounds, self.holes)
-        elif base.count and 2 * len(self.bounds) >= len(base.bounds):
+        elif base.count and len(self.bounds) >= base.intervals:
             self.base, self.bounds, self.holes = self._against(base)
 
     def flat(self) -> list[int]:
         """Returns all intervals, including those of the base, in the format of `bounds`. Do not modify the list."""
-        return self.bounds if self.base is None else toggle(toggle(self.base.bounds, self.holes), self.bounds)
+        return self.bounds if self.base is None else toggle(toggle(self.base.flat(), self.holes), self.bounds)
 
     def among(self, bounds: list[int]) -> list[int]:
         """Returns the parts of some intervals that are in this context."""
         found = within(self.bounds, bounds)
-        if self.base is not None and (shared := within(self.base.bounds, bounds)):
+        if self.base is not None and (shared := self.base.among(bounds)):
             return toggle(found, _without(shared, self.holes))
         return found
 
@@ -105,7 +105,7 @@ class CausalContext:
         if bisect_right(self.bounds, dot) & 1:
             return True
         base = self.base
-        return base is not None and bisect_right(base.bounds, dot) & 1 == 1 and not bisect_right(self.holes, dot) & 1
+        return base is not None and base.has(dot) and not bisect_right(self.holes, dot) & 1
 
     def __bool__(self) -> bool:
         return bool(self.bounds) or (self.base is not None and self.base.count > count_dots(self.holes))
@@ -183,7 +183,7 @@ class CausalContext:
         """Adds one dot. If it directly follows its replica's greatest dot, this costs only one bisection."""
         bounds = self.bounds
         i = bisect_left(bounds, dot)
-        if self.base is not None and bisect_right(self.base.bounds, dot) & 1:
+        if self.base is not None and self.base.has(dot):
             self.holes = _without(self.holes, [dot, dot + 1])
         elif i & 1 and bounds[i] == dot and (i + 1 == len(bounds) or bounds[i + 1] > dot + 1):
             bounds[i] = dot + 1
@@ -249,14 +249,14 @@ class CausalContext:
         """Adds the dots of `other` that are in the base of either context, and returns its remaining intervals."""
         if other.base is None:
             assert self.base is not None
-            shared = within(self.base.bounds, other.bounds)
+            shared = self.base.among(other.bounds)
             if not shared:
                 return other.bounds
             self.holes = toggle(self.holes, within(self.holes, shared))
             return toggle(other.bounds, shared)
         theirs = against_newest(other.base, other.bounds, other.holes)
         if self.base is None:
-            added = toggle(self.bounds, within(theirs.base.bounds, self.bounds))
+            added = toggle(self.bounds, theirs.base.among(self.bounds))
             self.base, self.bounds, self.holes = theirs.base, added, _without(theirs.holes, self.bounds)
         else:
             self.base, self.bounds, holes = self._against(theirs.base)
@@ -270,8 +270,9 @@ class CausalContext:
             if found.base is base:
                 return found
         bounds = self.flat()
-        shared = within(bounds, base.bounds)
-        return Differences(base, toggle(bounds, shared), toggle(base.bounds, shared))
+        whole = base.flat()
+        shared = within(bounds, whole)
+        return Differences(base, toggle(bounds, shared), toggle(whole, shared))
 
     def copy(self) -> "CausalContext":
         """An independent context of the same dots."""
@@ -304,8 +305,8 @@ class CausalContext:
             return CausalContext.of_bounds(self.table, _without(self.bounds, other.among(self.bounds)))
         base, added, holes = against_newest(self.base, self.bounds, self.holes)
         if other.base is None:
-            holes = toggle(holes, _without(within(base.bounds, other.bounds), holes))
-            if 2 * len(holes) > len(base.bounds):
+            holes = toggle(holes, _without(base.among(other.bounds), holes))
+            if len(holes) > base.intervals:
                 return CausalContext.of_bounds(self.table, _without(self.flat(), other.bounds))
             return CausalContext.of_differences(self.table, Differences(base, _without(added, other.bounds), holes))
         theirs = other._against(base)

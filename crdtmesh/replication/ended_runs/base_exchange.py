@@ -12,7 +12,6 @@ Neither choice has to be right: concurrent steps make a branch, and a run's late
 from collections.abc import Iterable
 from typing import Final
 
-from crdtmesh.crdts.core.bases import within
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
 from crdtmesh.replication.ended_runs import messages
@@ -200,7 +199,7 @@ def _ended_dots(system: System, shard: Shard, live: set[int]) -> CausalContext:
     bounds = shard.applied.bounds
     for at in range(0, len(bounds), 2):
         first = bounds[at]
-        is_adjacent = first & N_MAX == 1 or (base is not None and bool(within(base.bounds, (first - 1, first))))
+        is_adjacent = first & N_MAX == 1 or (base is not None and base.has(first - 1))
         if is_adjacent and first >> DOT_BITS not in live:
             found.add_run(first, bounds[at + 1] - 1)
             if len(found.bounds) >= 2 * _STEP_RUNS_MAX:

@@ -14,7 +14,7 @@ from array import array
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from crdtmesh.crdts.core.bases import Base, Differences, UnknownBase, toggle, within
+from crdtmesh.crdts.core.bases import Base, Differences, UnknownBase, toggle
 from crdtmesh.crdts.core.codec import Reader, Writer, require_ascending
 from crdtmesh.crdts.core.context import CausalContext
 from crdtmesh.crdts.core.dots import ReplicaTable
@@ -145,7 +145,7 @@ class BaseTree:
             left, entered = self._path(tip.step, step)
             by_shard = tip.differences[step.name] = self._toggled([*left, *entered])
         toggled = by_shard.get(name[-1], [])
-        holes = within(base.bounds, toggled)
+        holes = base.among(toggled)
         return Differences(base, toggle(toggled, holes), holes)
 
     def landmarks(self) -> list[bytes]:
