@@ -301,6 +301,8 @@ _WORDS: Final[Mapping[str, bool]] = {
     **dict.fromkeys(("true", "1", "yes", "on"), True),
     **dict.fromkeys(("false", "0", "no", "off"), False),
 }
+_BOOLEANS: Final = ("insecure", "reload", "votes", "document_gc", "store_claim", "certificate_renewal")
+
 _CONVERTERS: Final[Mapping[str, Any]] = {
     **dict.fromkeys(
         (
@@ -319,7 +321,7 @@ _CONVERTERS: Final[Mapping[str, Any]] = {
     "discovery": _choice(*get_args(Discovery)),
     "log_level": _choice(*get_args(LogLevel), warn="warning"),
     "api_auth": _choice(*get_args(ApiAuth)),
-    **dict.fromkeys(("insecure", "reload", "votes", "document_gc", "store_claim"), _guarded_boolean),
+    **dict.fromkeys(_BOOLEANS, _guarded_boolean),
     "drain_timeout_s": _number,
     "api_loopback": _guarded_boolean,
 }
@@ -335,7 +337,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "durability": "expected a list of PATTERN=MODE",
     "log_level": f"expected one of {', '.join(get_args(LogLevel))}",
     "api_auth": f"expected one of {', '.join(get_args(ApiAuth))}",
-    **dict.fromkeys(("insecure", "reload", "votes", "document_gc", "store_claim"), "expected true or false"),
+    **dict.fromkeys(_BOOLEANS, "expected true or false"),
     "api_loopback": "expected true or false",
     "expected_nodes": "expected a number of nodes",
     "activations_max": "expected a number of actors",
