@@ -9,6 +9,8 @@ import socket
 from dataclasses import dataclass
 from typing import Final, Self, TypeAlias
 
+from crdtmesh.common.operating_system import allow_absent_address
+
 Address: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -69,6 +71,24 @@ def listening(host: str, port: int) -> socket.socket:
     if is_for_both and not socket.has_dualstack_ipv6():
         return socket.create_server(("0.0.0.0", port))  # noqa: S104 - the operator asked for all addresses
     return socket.create_server((host, port), family=socket.AF_INET6, dualstack_ipv6=is_for_both)
+
+
+def listening_ahead(host: str, port: int) -> socket.socket:
+    """Returns a socket that listens at an address which the machine will get later. Needs `CAN_BIND_ABSENT`.
+
+    Raises:
+        OSError: the port cannot be bound.
+    """
+    listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        allow_absent_address(listener)
+        listener.bind((host, port))
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    return listener
 
 
 def is_loopback_peer(text: str) -> bool:

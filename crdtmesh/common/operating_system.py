@@ -33,12 +33,17 @@ IS_WINDOWS: Final = sys.platform == "win32"
 SOCKET_PATH_SIZE_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
 """The longest path of a Unix socket. `sun_path` has 108 bytes on Linux and 104 on macOS, including the final zero."""
 
+CAN_BIND_ABSENT: Final = sys.platform == "linux"
+"""Whether `allow_absent_address` works."""
+
 NO_FLOCK: Final = frozenset({errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.ENOTSUP, errno.EOPNOTSUPP})
 """The errors of `lock_file` on a file system without such locks. The last two are different numbers on macOS."""
 
 # From macOS's <netinet/tcp.h>: drops a connection after retransmitting for this many seconds. Python lacks the name.
 _TCP_RXT_CONNDROPTIME: Final = 0x80
 _KEEPALIVE_PROBES: Final = 4
+# From Linux's <linux/in.h>. It also applies to IPv6 sockets.
+_IP_FREEBIND: Final = 15
 
 
 def require_unix(feature: str) -> None:
@@ -144,6 +149,11 @@ def hangup_probe(descriptor: int | None) -> Callable[[], object]:
         return functools.partial(poller.poll, 0)
     poller.register(descriptor, select.POLLIN)  # macOS reports a hangup only to a caller that waits for input
     return lambda: any(events & select.POLLHUP for _, events in poller.poll(0))
+
+
+def allow_absent_address(unbound: socket.socket) -> None:
+    """Lets a socket bind an address that the machine does not have yet."""
+    unbound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
 
 
 def loopback_remedy(host: str) -> str:

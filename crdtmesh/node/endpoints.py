@@ -27,6 +27,7 @@ from crdtmesh.edge.user_functions.registrations import Registrations
 from crdtmesh.engine.engine import Engine
 from crdtmesh.node.actors.announcer import Announcer
 from crdtmesh.node.security.security import NodeSecurity
+from crdtmesh.node.warnings.member_warnings import is_here
 from crdtmesh.ui.own_node import OwnPage
 
 
@@ -76,6 +77,7 @@ class Endpoints:
             socket_path=config.socket_path,
             credentials=credentials,
             has_http=self.contracts is not None,
+            is_absent=not is_here(config.api_address),
         )
         self._closing.push_async_callback(self.grpc.stop, grace_s=15.0)
         if self.contracts is not None:
@@ -110,7 +112,11 @@ class Endpoints:
         )
         self.http = HttpServer(api, on_rejected=rejected, sockets=editors)
         await self.http.start(
-            host=config.api_address, port=config.http_port, socket_path=config.http_socket_path, context=context
+            host=config.api_address,
+            port=config.http_port,
+            socket_path=config.http_socket_path,
+            context=context,
+            is_absent=not is_here(config.api_address),
         )
         self._closing.push_async_callback(self.http.stop)
         if access.has_loopback:

@@ -75,9 +75,9 @@ class Machine:
     def client(self) -> Client:
         return Client(f"unix:{self._socket}", timeout=10.0)
 
-    async def run(self, *words: str) -> Any:
-        """Runs a command, and returns its JSON output."""
-        process = await self._spawn(*words)
+    async def run(self, *words: str, **variables: str) -> Any:
+        """Runs a command with further variables, and returns its JSON output."""
+        process = await self._spawn(*words, **variables)
         output, _ = await process.communicate()
         assert process.returncode == 0, f"{self.name}: {words} failed"
         return json.loads(output)
@@ -96,9 +96,9 @@ class Machine:
             await self._node.communicate()
             self._node = None
 
-    async def _spawn(self, *words: str) -> asyncio.subprocess.Process:
+    async def _spawn(self, *words: str, **variables: str) -> asyncio.subprocess.Process:
         command = "ip", "netns", "exec", self.name, sys.executable, "-m", "crdtmesh", *words, "--format", "json"
         with (self._home / "log").open("ab") as log:
             return await asyncio.create_subprocess_exec(
-                *command, cwd=self._home, env=self._variables, stdout=subprocess.PIPE, stderr=log
+                *command, cwd=self._home, env=self._variables | variables, stdout=subprocess.PIPE, stderr=log
             )

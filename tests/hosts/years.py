@@ -44,6 +44,7 @@ class Years:
     async def run(self, years: int) -> None:
         office, till, _ = self._machines
         switched = {14: office.cut_power, 17: office.boot, 38: till.cut_power, 41: till.boot}
+        await self._check_fixed_address()
         await self._set_up()
         for month in range(1, 12 * years + 1):
             self._day = month * 366 // 12
@@ -57,6 +58,29 @@ class Years:
             await self._check()
             print(f"day {self._day}: {len(self._acknowledged)} acknowledged writes, none lost", flush=True)
         await asyncio.gather(*(machine.cut_power() for machine in self._machines))
+
+    async def _check_fixed_address(self) -> None:
+        """A separate node with a fixed address starts before it has that address, and serves there when it has."""
+        kiosk = Machine(self._lan, "kiosk")
+        kiosk.command = ["up", "--bind", "10.7.0.9", "--api-bind", "10.7.0.9"]
+        kiosk.get_address(9)
+        await kiosk.run("certs", "init")
+        await kiosk.run("certs", "issue")
+        token = (await kiosk.run("tokens", "issue", "remote", "--role", "reader"))["token"]
+        await kiosk.boot()
+        await kiosk.cut_power()
+        kiosk.drop_address()
+        await kiosk.boot()
+        async with kiosk.client() as client:
+            assert "api_bind" in str((await client.status()).warnings)
+        kiosk.get_address(9)
+
+        async def has_recovered() -> bool:
+            status = await kiosk.run("status", "--endpoint", "tls:10.7.0.9:9980", CRDTMESH_TOKEN=token)
+            return "links 10.7.0.9:7947" in status["listeners"] and not status["warnings"]
+
+        assert await eventually(has_recovered)
+        await kiosk.cut_power()
 
     async def _set_up(self) -> None:
         """Follows the manual. Each machine has another kind of `bind`: a subnet, the printed one, and an interface."""

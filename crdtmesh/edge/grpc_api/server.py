@@ -227,7 +227,14 @@ class GrpcServer:
         self.port = 0
 
     async def start(
-        self, *, host: str, port: int, socket_path: Path, credentials: Any = None, has_http: bool = False
+        self,
+        *,
+        host: str,
+        port: int,
+        socket_path: Path,
+        credentials: Any = None,
+        has_http: bool = False,
+        is_absent: bool = False,
     ) -> None:
         """Binds both addresses and starts serving.
 
@@ -237,22 +244,22 @@ class GrpcServer:
             socket_path: the Unix socket. Its folder is created with mode 0700 if it is missing.
             credentials: gRPC's credentials for TLS on the port; None for plain TCP.
             has_http: whether the port also serves plain HTTP, once `serve_http` is called. Ignored with TLS.
+            is_absent: the machine does not have the address `host` yet.
 
         Raises:
             StartError: an address is unavailable. Nothing is served.
         """
         try:
-            # Test the port first, because gRPC reports why binding failed only in its own log.
-            listening(host, port).close()
-            if credentials is None and has_http:
+            if not is_absent:
+                # Test the port first, because gRPC reports why binding failed only in its own log.
+                listening(host, port).close()
+            has_http = has_http and credentials is None
+            if has_http or is_absent:  # gRPC can neither share a port nor bind an absent address
                 near = host if is_loopback(host) else "127.0.0.1"
-                inner = self._server.add_insecure_port(joined(near, 0))
-                self._shared = SharedPort(near, inner)
-                self.port = await self._shared.start(host, port)
-            elif credentials is None:
-                self.port = self._server.add_insecure_port(joined(host, port))
+                self._shared = SharedPort(near, self._add_port(near, 0, credentials), has_http=has_http)
+                self.port = await self._shared.start(host, port, is_absent=is_absent)
             else:
-                self.port = self._server.add_secure_port(joined(host, port), credentials)
+                self.port = self._add_port(host, port, credentials)
             if self._access.has_loopback:
                 host, port = LOOPBACK, self.port
                 listening(host, port).close()
@@ -274,6 +281,11 @@ class GrpcServer:
         await self._server.start()
         socket_path.chmod(0o600)
         await self.set_serving(serving=True)
+
+    def _add_port(self, host: str, port: int, credentials: Any) -> int:
+        if credentials is None:
+            return int(self._server.add_insecure_port(joined(host, port)))
+        return int(self._server.add_secure_port(joined(host, port), credentials))
 
     def serve_http(self, make_connection: Callable[[], asyncio.Protocol]) -> None:
         """Serves plain HTTP on the port, if `start` was called with `has_http`."""

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Final, cast
 
-from crdtmesh.common.networks import listening
+from crdtmesh.common.networks import listening, listening_ahead
 
 _HTTP_2: Final = b"PRI "
 # In both protocols the client sends first, right after connecting.
@@ -22,24 +22,29 @@ FIRST_BYTES_TIMEOUT_S: Final = 30.0
 class SharedPort:
     """A TCP port that dispatches each connection to the gRPC or the HTTP server.
 
+    Args:
+        has_http: if false, every connection is relayed to the gRPC server, also one with TLS.
+
     Attributes:
         make_http: creates the protocol for an HTTP connection; None until there is an HTTP server.
     """
 
-    def __init__(self, grpc_host: str, grpc_port: int) -> None:
+    def __init__(self, grpc_host: str, grpc_port: int, *, has_http: bool = True) -> None:
+        self._has_http = has_http
         self.make_http: Callable[[], asyncio.Protocol] | None = None
         self._grpc = (grpc_host, grpc_port)
         self._server: asyncio.Server | None = None
         self._connecting: set[asyncio.Task[None]] = set()
 
-    async def start(self, host: str, port: int) -> int:
-        """Starts listening, and returns the port.
+    async def start(self, host: str, port: int, *, is_absent: bool = False) -> int:
+        """Starts listening, and returns the port. `is_absent` says that the machine does not have the address yet.
 
         Raises:
             OSError: the address is unavailable.
         """
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(lambda: _Newcomer(self), sock=listening(host, port))
+        listener = listening_ahead(host, port) if is_absent else listening(host, port)
+        self._server = await loop.create_server(lambda: _Newcomer(self), sock=listener)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
 
@@ -52,7 +57,7 @@ class SharedPort:
 
     def decide(self, transport: asyncio.Transport, seen: bytes) -> None:
         """Passes a connection to the server that matches its first bytes."""
-        if seen.startswith(_HTTP_2):
+        if seen.startswith(_HTTP_2) or not self._has_http:
             transport.pause_reading()
             task = asyncio.get_running_loop().create_task(self._relay(transport, seen))
             self._connecting.add(task)

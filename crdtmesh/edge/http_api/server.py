@@ -17,7 +17,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.web_request import BaseRequest
 
-from crdtmesh.common.networks import LOOPBACK, address_failure, listening
+from crdtmesh.common.networks import LOOPBACK, address_failure, listening, listening_ahead
 from crdtmesh.edge.grpc_api.call_guard import MALFORMED, OnRejected
 from crdtmesh.edge.grpc_api.server import prepare_socket
 from crdtmesh.edge.http_api.api import HttpApi
@@ -185,7 +185,9 @@ class HttpServer:
         self._socket: Path | None = None
         self.port = 0
 
-    async def start(self, *, host: str, port: int, socket_path: Path, context: ssl.SSLContext | None = None) -> None:
+    async def start(
+        self, *, host: str, port: int, socket_path: Path, context: ssl.SSLContext | None = None, is_absent: bool = False
+    ) -> None:
         """Binds both addresses and starts serving.
 
         Args:
@@ -193,6 +195,7 @@ class HttpServer:
             port: 0 selects a free port, which is then in the attribute `port`.
             socket_path: the Unix socket. Its folder is created with mode 0700 if it is missing.
             context: the TLS context for the port; None for plain TCP.
+            is_absent: the machine does not have the address `host` yet.
 
         Raises:
             StartError: an address is unavailable. Nothing is served.
@@ -222,7 +225,8 @@ class HttpServer:
         self._runner = web.ServerRunner(server, shutdown_timeout=1.0)
         await self._runner.setup()
         try:
-            await web.SockSite(self._runner, listening(host, port), ssl_context=context).start()
+            listener = listening_ahead(host, port) if is_absent else listening(host, port)
+            await web.SockSite(self._runner, listener, ssl_context=context).start()
         except OSError as error:
             raise StartError(
                 f"HTTP port {port} on {host} is unavailable: {address_failure(error)}; "

@@ -379,6 +379,7 @@ class Membership:
             # If too many files are open or the address can't be bound yet, the next check retries.
             with contextlib.suppress(OSError, gossip.GossipError):
                 await self._update_address(self._own.best(is_reached=is_reached), rebind)
+            self._warnings.check_api_address(self._config.api_address)
             await asyncio.sleep(ADDRESS_CHECK_S)
 
     async def _update_address(self, host: str | None, rebind: Callable[[str], Awaitable[None]]) -> None:

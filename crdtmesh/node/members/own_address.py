@@ -13,7 +13,7 @@ import ifaddr
 
 from crdtmesh.common.bind_targets import BindTarget
 from crdtmesh.common.networks import LOOPBACK, address_failure
-from crdtmesh.common.operating_system import loopback_remedy
+from crdtmesh.common.operating_system import CAN_BIND_ABSENT, loopback_remedy
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.errors import ConfigError, StartError
 from crdtmesh.node.warnings.member_warnings import is_here
@@ -53,7 +53,8 @@ class OwnAddress:
                 raise
             self.host = LOOPBACK if self._target.version == 4 else "::1"
             self.is_missing = True
-        _require_own("api_bind", config.api_address)
+        if not (has_data and CAN_BIND_ABSENT):
+            _require_own("api_bind", config.api_address)
 
     @property
     def is_wildcard(self) -> bool:

@@ -1,29 +1,24 @@
 """Credentials of a running node: its certificate, the gossip keys and the cluster secret.
 
-This module selects the files, refuses to start on a non-loopback address without a certificate and keys, and warns
-before a certificate expires. It reloads changed files, except for the cluster secret, and writes the certificates, keys
-and revocations that `trust` receives. `links.tls` and the gossip layer apply the credentials on the wire.
+This module reloads changed files, except for the cluster secret, and warns before a certificate expires. It also writes
+the certificates, keys and revocations that `trust` receives. `links.tls` and the gossip layer apply them on the wire.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import logging
-import os
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import gossip
 from crdtmesh.common.networks import address_failure
-from crdtmesh.common.text_files import decode
 from crdtmesh.config.settings import NodeConfig, how_to_set
 from crdtmesh.edge.access import Access
-from crdtmesh.errors import ConfigError, MeshError, StartError
+from crdtmesh.errors import MeshError, StartError
 from crdtmesh.identity.errors import IdentityError
 from crdtmesh.identity.files import locked, read_secret, write_secret
 from crdtmesh.identity.keys import encode_keys, read_keys, read_rotation
@@ -32,8 +27,15 @@ from crdtmesh.identity.revocations import RevocationList, gossip_key_hash
 from crdtmesh.links.security import is_loopback
 from crdtmesh.links.tls import TlsLinks
 from crdtmesh.node.background import start_task
-from crdtmesh.node.data.location import data_elsewhere
 from crdtmesh.node.mesh_tag import cluster_hash
+from crdtmesh.node.security.credential_files import (
+    CredentialFiles,
+    FileState,
+    file_state,
+    is_replaceable,
+    read_cluster_secret,
+    require_files,
+)
 from crdtmesh.node.security.endpoint_security import EndpointSecurity
 from crdtmesh.node.security.expiry import certificate_warnings, date_text, token_warnings
 from crdtmesh.node.security.ticket_keys import TicketKeys
@@ -50,38 +52,7 @@ _LOG: Final = logging.getLogger(__name__)
 # How often the credential files are checked for changes. Checking four files takes about 20 us.
 WATCH_INTERVAL_S: Final = 2.0
 
-SECRET_SIZE_BYTES_MIN: Final = 16
-
 _WARNING_INTERVAL_S: Final = 86_400
-
-# A file's modification time, size and inode; None if the file is missing.
-_FileState = tuple[int, int, int] | None
-
-
-@dataclass(frozen=True, slots=True)
-class _Files:
-    """Paths of the credential files. A file that is not used is None."""
-
-    authority: Path | None
-    certificate: Path | None
-    certificate_key: Path | None
-    gossip_keys: Path | None
-    cluster_secret: Path | None
-
-    @classmethod
-    def of(cls, config: NodeConfig) -> _Files:
-        folder = config.identity
-        return cls(
-            _given_or_there(config.authority, folder.authority),
-            _given_or_there(config.certificate, folder.certificate(config.name)),
-            config.certificate_key,
-            _given_or_there(config.gossip_keys, folder.gossip_keys),
-            _given_or_there(None, folder.cluster_secret),
-        )
-
-    def watched(self) -> list[Path]:
-        """Returns the files that are reloaded when they change: all that are used, except for the cluster secret."""
-        return list(filter(None, (self.authority, self.certificate, self.certificate_key, self.gossip_keys)))
 
 
 class NodeSecurity:
@@ -116,8 +87,8 @@ class NodeSecurity:
         self._authorities: list[Validity] = []
         self._enforced: object = None
         self._warned: object = None
-        self._files = _Files(None, None, None, None, None)
-        self._seen: dict[Path, _FileState] = {}
+        self._files = CredentialFiles(None, None, None, None, None)
+        self._seen: dict[Path, FileState] = {}
         # Pending reloads. A file that can't be read stays here and is retried at the next check.
         self._unread: dict[str, Callable[[], None]] = {}
         self._watch: asyncio.Task[None] | None = None
@@ -127,8 +98,8 @@ class NodeSecurity:
         self._trust_changed: Callable[[], None] = lambda: None
         self._trusted = b""
         if not config.insecure:
-            self._files = _Files.of(config)
-            _require_files(config, self._files)
+            self._files = CredentialFiles.of(config)
+            require_files(config, self._files)
         files = self._files
         self.endpoints = EndpointSecurity(
             config, authority=files.authority, certificate=files.certificate, revocations=self.revocations
@@ -159,7 +130,7 @@ class NodeSecurity:
             self.keyring = gossip.Keyring(read_keys(files.gossip_keys))
             self.rotation = read_rotation(files.gossip_keys)
         if files.cluster_secret is not None:
-            self.secret = _read_cluster_secret(files.cluster_secret)
+            self.secret = read_cluster_secret(files.cluster_secret)
         self._seen = self._state()
 
     @property
@@ -311,7 +282,7 @@ class NodeSecurity:
 
     def can_save_keys(self) -> bool:
         """Returns whether the file of gossip keys can be replaced."""
-        return self._files.gossip_keys is not None and _is_replaceable(self._files.gossip_keys)
+        return self._files.gossip_keys is not None and is_replaceable(self._files.gossip_keys)
 
     def rotate_to(self, key: bytes) -> None:
         """Replaces all gossip keys with the key of a rotation order.
@@ -339,7 +310,7 @@ class NodeSecurity:
 
         path = self._files.certificate
         assert path is not None
-        if not _is_replaceable(path):
+        if not is_replaceable(path):
             raise IdentityError(f"the node can't write to {path.parent}")
         return signing_request((self._files.certificate_key or path).read_bytes(), self.name)
 
@@ -399,12 +370,12 @@ class NodeSecurity:
             logs.event(_LOG, logging.ERROR, "identity.keys_not_kept", reason=str(error))
         else:
             # Only this file is marked as read, because another file may have changed since the last check.
-            self._seen[self._files.gossip_keys] = _state(self._files.gossip_keys)
+            self._seen[self._files.gossip_keys] = file_state(self._files.gossip_keys)
 
-    def _state(self) -> dict[Path, _FileState]:
+    def _state(self) -> dict[Path, FileState]:
         """Returns a value that changes whenever one of the watched files changes."""
         paths = *self._files.watched(), self._config.identity.revocations, *self.endpoints.paths()
-        return {path: _state(path) for path in paths}
+        return {path: file_state(path) for path in paths}
 
     def _reload_revocations(self) -> None:
         if self.links is not None:
@@ -490,65 +461,3 @@ class NodeSecurity:
             self._warned = current
             for meaning in warnings:
                 logs.event(_LOG, logging.WARNING, "identity.needs_attention", meaning=meaning)
-
-
-def _is_replaceable(path: Path) -> bool:
-    return os.access(path.parent, os.W_OK)
-
-
-def _require_files(config: NodeConfig, files: _Files) -> None:
-    """Rejects a non-loopback node without credentials. The error names the commands that create them.
-
-    Raises:
-        ConfigError: a file is missing.
-    """
-    if is_loopback(config.bind):
-        return
-    has_identity = files.certificate is not None and files.authority is not None
-    if has_identity and files.gossip_keys is not None:
-        return
-    folder = config.identity
-    cluster = "" if config.cluster == NodeConfig().cluster else f" --cluster {config.cluster}"
-    if config.identity_dir is not None:
-        cluster += f" --identity-dir {config.identity_dir}"
-    commands = []
-    if not has_identity:
-        if not folder.authority_key.exists() and files.authority is None:
-            commands.append(f"crdtmesh certs init{cluster}")
-        commands.append(f"crdtmesh certs issue {config.name}{cluster}")
-    # `certs init` makes the key too.
-    if files.gossip_keys is None and not any("certs init" in command for command in commands):
-        commands.append(f"crdtmesh keys generate{cluster}")
-    # A renamed machine has a certificate for its old name. With a new certificate it would be a new, empty node.
-    elsewhere = "" if has_identity else data_elsewhere(config)
-    where = f"; {elsewhere}. Otherwise run on the first machine" if elsewhere else ". On the first machine run"
-    raise ConfigError(
-        f"bind: {config.bind} is beyond loopback, and this node has no "
-        f"{'certificate' if not has_identity else 'gossip key'} in {folder.path}{where}\n"
-        + "".join(f"  {command}\n" for command in commands)
-        + "on every other one the command that crdtmesh invite prints there; or write --insecure to let anyone who "
-        "reaches this address join, read and change everything"
-    )
-
-
-def _given_or_there(given: Path | None, default: Path) -> Path | None:
-    """Returns the given path, which is checked when it is read, or else the default path if that exists."""
-    return given if given is not None else default if default.exists() else None
-
-
-def _read_cluster_secret(path: Path) -> bytes:
-    try:
-        secret = bytes.fromhex(decode(read_secret(path)))
-    except ValueError:
-        secret = b""
-    if not SECRET_SIZE_BYTES_MIN <= len(secret) <= hashlib.blake2b.MAX_KEY_SIZE:
-        raise IdentityError(f"{path}: {SECRET_SIZE_BYTES_MIN} to 64 bytes in hexadecimal expected")
-    return secret
-
-
-def _state(path: Path) -> _FileState:
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return found.st_mtime_ns, found.st_size, found.st_ino

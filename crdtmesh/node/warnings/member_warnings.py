@@ -78,6 +78,13 @@ class MemberWarnings:
         if not self._noted.shown(Condition.NO_ADDRESS):
             self._noted.note(Condition.NO_ADDRESS, bind=bind)
 
+    def check_api_address(self, address: str) -> None:
+        """Warns while the machine lacks the address of the endpoints."""
+        if is_here(address):
+            self._noted.end(Condition.NO_API_ADDRESS)
+        elif not self._noted.shown(Condition.NO_API_ADDRESS):
+            self._noted.note(Condition.NO_API_ADDRESS, address=address)
+
     def shown(
         self, present: Collection[gossip.Member], voters: Collection[str], unlinked: Collection[str] = ()
     ) -> list[str]:

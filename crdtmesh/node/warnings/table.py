@@ -189,6 +189,12 @@ class Condition(Enum):
         THIS_RUN,
         "address.lost",
     )
+    NO_API_ADDRESS = _Row(
+        "api_bind: {address} is no address of this machine, so clients can't connect there until it is: check the "
+        "network, and use api_bind = 0.0.0.0 if DHCP assigns the addresses",
+        THIS_RUN,
+        "address.lost",
+    )
     NAME_TAKEN = _Row(
         "the name {name!r} is used by {other} too; start one of the two with another --name, unless that is where the "
         "node was a moment ago",
