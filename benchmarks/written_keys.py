@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
-import psutil
+import psutil  # type: ignore[import-untyped]
 
 from benchmarks.harness import progress
 from benchmarks.load import run_loop, verify

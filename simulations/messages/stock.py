@@ -79,7 +79,9 @@ class StockWork(Workload):
             reply = await pending.update(Update(KEY, [Operation(name, (amount,))], timeout_ms=TIMEOUT_MS))
         else:
             type_url, payload = payloads.encode(amount)
-            reply = await pending.invoke(SHELF, "sell", type_url=type_url, payload=payload, timeout_ms=TIMEOUT_MS)
+            reply = await pending.invoke(
+                SHELF, "sell", type_url=type_url, payload=payload, extra=None, timeout_ms=TIMEOUT_MS
+            )
         if not isinstance(reply, CallFailure):
             self._certain[name] += amount
             if is_sale and is_direct:  # a turn may have run on another node

@@ -25,7 +25,7 @@ from crdtmesh.runtime.messaging.workflow_runner import WorkflowRunner
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask
 from crdtmesh.runtime.registry.records import Peer, Turn
-from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, Demand, ShareRecord, rights_in
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, Demand, ShareRecord, own_rights
 from crdtmesh.runtime.turns.dispatch import Turns
 from crdtmesh.runtime.turns.replies import Replies
 from crdtmesh.runtime.turns.results import refusal
@@ -135,7 +135,7 @@ class RightsExchange:
         if counter in self._waits.waiting and not (demand.needed and receiver < replica.replica_id):
             return
         placed = ShareRecord(replica, counter, kernel.wall_ms).placed(kernel.placement.node, replica.replica_id)
-        amount = demand.granted(rights_in(replica, counter).get(replica.replica_id, 0), placed=placed)
+        amount = demand.granted(own_rights(replica, counter), placed=placed)
         if not amount:
             return
         # The transfer bypasses the actor's mailbox, because the running turn may itself be waiting for the requester.

@@ -21,6 +21,7 @@ from crdtmesh.runtime.state.counter_shares import (
     COUNTER_TYPE,
     ShareRecord,
     counter_of,
+    own_rights,
     plan_request,
     recorded_counters,
     rights_in,
@@ -100,7 +101,7 @@ class RightsFetcher:
         for counter in list(recorded_counters(self._replica)):
             record = ShareRecord(self._replica, counter, self._kernel.wall_ms)
             if (placed := record.placed(self._node, own_id)) and not record.owed(self._node):
-                record.pin(self._node, owed=min(placed, rights_in(self._replica, counter).get(own_id, 0)))
+                record.pin(self._node, owed=min(placed, own_rights(self._replica, counter)))
 
     def _check_later(self, counter: EntryKey) -> None:
         if self._is_stopping or not self._exchange.linked:
@@ -192,7 +193,7 @@ class RightsFetcher:
         if self._request(counter, peers, 0) or len(peers) < len(self._exchange.linked):
             return False
         if is_pinned:
-            is_back = rights_in(self._replica, counter).get(self._replica.replica_id, 0) > 0
+            is_back = own_rights(self._replica, counter) > 0
             record.pin(self._node, owed=0 if is_back else record.owed(self._node))
         return True
 

@@ -110,6 +110,12 @@ def rights_in(replica: Replica, counter: EntryKey) -> dict[bytes, int]:
     return {} if entry is None else BOUNDED_COUNTER.rights(entry.store)
 
 
+def own_rights(replica: Replica, counter: EntryKey) -> int:
+    """Returns this node's rights. Unlike `rights_in`, it does not visit the totals of ended runs."""
+    entry = replica.read(counter)
+    return 0 if entry is None else BOUNDED_COUNTER.held(entry.store, replica.replica_id)
+
+
 def rights_needed(operations: Sequence[Operation]) -> int:
     """Returns the rights that a node must hold before these increments and decrements; 0 if there is anything else."""
     needed = spent = 0

@@ -14,7 +14,7 @@ from crdtmesh.runtime.messages import Operations, TurnEffects
 from crdtmesh.runtime.registry.kernel import Kernel
 from crdtmesh.runtime.registry.phases import TimedTask, TurnPhase
 from crdtmesh.runtime.registry.records import Activation, Turn
-from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, ShareRecord, rights_in, rights_needed
+from crdtmesh.runtime.state.counter_shares import COUNTER_TYPE, ShareRecord, own_rights, rights_in, rights_needed
 
 WAIT_NS_MAX: Final = 5_000_000_000
 """The longest wait for rights. A peer that is silent for this long is about to be declared dead."""
@@ -87,8 +87,7 @@ class RightsWaits:
         needed = rights_needed(operations)
         if not needed or not kernel.gate.is_open:
             return False
-        rights = rights_in(self._replica, key)
-        if not rights.get(self._replica.replica_id, 0) < needed <= sum(rights.values()):
+        if needed <= own_rights(self._replica, key) or needed > sum(rights_in(self._replica, key).values()):
             return False
         left_ns = turn.deadline_ns - kernel.now_ns
         until_ns = kernel.now_ns + min(WAIT_NS_MAX, left_ns - left_ns // _MARGIN_PART)
@@ -110,7 +109,7 @@ class RightsWaits:
             record.place(node, str(receiver), amount)
         if not record.placed(node, own_id):
             self.registered.add(key)
-        elif rights_needed(operations) and not rights_in(self._replica, key).get(own_id):
+        elif rights_needed(operations) and not own_rights(self._replica, key):
             record.unpin(node)
 
 
