@@ -39,6 +39,9 @@ async def test_renamed_actor_keeps_its_data_and_the_check_predicts_what_a_rollba
         code, found = await check(node, "refused")
         assert 1 == code
         assert found >= {("refused", ""), ("unreadable_state", "log"), ("undeclared", "basket")}
+        ran = await crdtmesh("actors", "check", named("refused"), "--ignore", "total", endpoint=node.grpc)
+        assert "error: shop/basket, instance 'ann': it has state, but the release lacks the actor" in ran.out
+        assert "shop/total" not in ran.out
 
     await deploy(node, "third")
     async with Client(node.grpc) as client:

@@ -13,19 +13,18 @@ import click
 from crdtmesh.cli.support.client import client_command
 from crdtmesh.cli.support.progress import Progress
 from crdtmesh.cli.support.tables import echo
-from crdtmesh.sdk.actors.loading import load_system
-from crdtmesh.sdk.actors.release_check import Finding, ReleaseCheck
-from crdtmesh.sdk.client.releases import release_pages
 from crdtmesh.sdk.errors import DefinitionError
-from crdtmesh.sdk.host.host_session import registration
 
 if TYPE_CHECKING:
+    from crdtmesh.sdk.actors.release_check import Finding
     from crdtmesh.sdk.actors.system import System
     from crdtmesh.sdk.client.client import Client
 
 
 def _loaded(context: click.Context, parameter: click.Parameter, text: str) -> System:
     """Imports the release before the event loop starts, as a host does. What it prints stays out of the report."""
+    from crdtmesh.sdk.actors.loading import load_system
+
     try:
         with contextlib.redirect_stdout(sys.stderr):
             return load_system(text)
@@ -43,6 +42,10 @@ async def command(client: Client, *, output: str, system: System, ignore: tuple[
     It reports definitions that the mesh would refuse, states and queued work that the release cannot read, and actors
     that have state or work but are not declared. The exit code is 1 if the release is unsafe.
     """
+    from crdtmesh.sdk.actors.release_check import ReleaseCheck
+    from crdtmesh.sdk.client.releases import release_pages
+    from crdtmesh.sdk.host.host_session import registration
+
     check, progress = ReleaseCheck(system), Progress("states and tasks checked", None, output)
     with contextlib.redirect_stdout(sys.stderr), contextlib.closing(progress):
         async for page in release_pages(client, registration(system)):
