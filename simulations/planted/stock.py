@@ -56,7 +56,7 @@ def busy_tills(plan: RunPlan) -> RunPlan:
 
 
 PLANTED: Sequence[Planted] = (
-    Planted(refuse_sales_without_fetching, busy_tills, first=2),
-    Planted(fetch_rights_only_for_sales, busy_tills, first=3),
+    Planted(refuse_sales_without_fetching, busy_tills),
+    Planted(fetch_rights_only_for_sales, busy_tills),
     Planted(hide_transfers_from_running_turns, busy_tills),
 )
