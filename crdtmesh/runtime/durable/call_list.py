@@ -246,7 +246,9 @@ class CallList:
         found: list[WorkCount] = []
         for (actor, action), total in stored.items():
             due = self._queue.by_action.get((actor, action))
-            due_count, busy = 0 if due is None else len(due), running[True, actor, action]
+            # The index reads the replica, so it may know of a removal that the queue learns of later in this iteration.
+            due_count = 0 if due is None else min(len(due), total)
+            busy = running[True, actor, action]
             oldest_ms = 0 if due is None else next(islice(due.values(), busy, None), 0)
             waiting = max(0, due_count - busy)
             found.append(WorkCount(CallKind.CALL.value, actor, action, waiting, total - due_count, busy, 0, oldest_ms))

@@ -1,11 +1,13 @@
 """The index finds, lists and counts the calls of jobs, which it stores without their keys."""
 
 from crdtmesh.common.call_metadata import CALL_ID_METADATA
+from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.runtime.durable.call_index import CallIndex
 from crdtmesh.runtime.durable.jobs.records import call_key_of
 from crdtmesh.runtime.durable.task import ScheduledCall
+from crdtmesh.runtime.messages import CallExtra
 from crdtmesh.runtime.state.durable_calls import CallDetails, CallKind
-from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM
+from tests.unit.crdtmesh.runtime.mesh import ECHO, SYSTEM, Node
 
 FIRST, REPEATED, NAMED = call_key_of("j1", 0), call_key_of("j1", 5_000), call_key_of("j2", 7)
 
@@ -33,3 +35,14 @@ def test_removing_one_call_of_a_job_leaves_its_other_call():
         assert (left,) == index.keys("j1")
         index.changed(left, is_stored=False)
         assert ((), [], {}) == (index.keys("j1"), list(index.items()), index.totals())
+
+
+def test_counts_are_right_before_the_runtime_has_handled_a_removal():
+    node = Node()
+    node.lose(node.connect())
+    for _ in range(2):
+        node.call(ECHO, "echo", extra=CallExtra({}, None, scheduled_ms=node.wall_ms))
+    node.advance(100)
+    removed = next(node.replica.keys("_mesh", "schedule\x1f"))
+    node.replica.update(removed, [Operation("clear")], ticket=None, wall_ms=node.wall_ms)
+    assert [0] == [count.delayed for count in node.runtime.calls.counts()]
