@@ -99,7 +99,7 @@ def keep_operation_ids_beside_the_value(patch: Patch) -> None:
     """Violates rule `ids`: operation ids are stored in the register's value, and are discarded if it loses."""
     done: set[str] = set()
 
-    def with_operation(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int) -> Lineage:
+    def with_operation(self: Lineage, operation_id: str, *, wall_ms: int, until_ms: int, **_: Any) -> Lineage:
         del wall_ms, until_ms
         done.add(operation_id)
         return self

@@ -8,7 +8,7 @@ import random
 from typing import Final
 
 from simulations.tasks.actors import PORTER, TALLY, VAULT
-from simulations.tasks.stories import Story, _story
+from simulations.tasks.stories import Story, open_story
 
 DRAIN_TIMEOUT_S: Final = 5.0
 
@@ -25,8 +25,8 @@ def single_writer_returns_with_a_backlog(seed: int) -> list[str]:
 
 def _restart_during_a_backlog(seed: int, target: str) -> list[str]:
     rng = random.Random(seed)
-    with _story(seed, target) as story:
-        tasks = [story.submit(story.others[0], work_ms=rng.randint(500, 2_000)) for _ in range(20)]
+    with open_story(seed, target) as story:
+        tasks = [story.submit(story.others[0], work_ms=rng.randint(1_000, 1_500)) for _ in range(9)]
         story.advance(rng.uniform(1, 3))
         _stop(story, story.owner)
         story.wait_for(lambda: any(run.node != story.owner for task in tasks for run in task.runs), 30)

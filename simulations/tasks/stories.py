@@ -82,7 +82,10 @@ class Story:
 
 
 @contextlib.contextmanager
-def _story(seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, **replication: Any) -> Iterator[Story]:
+def open_story(
+    seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, **replication: Any
+) -> Iterator[Story]:
+    """Starts a mesh for a story about one target actor."""
     plan = RunPlan(
         seed=seed, nodes=nodes, faulty_ns=0, workload=WorkloadPlan(clients=0), tasks=TaskPlan(think_ns_mean=0)
     )
@@ -93,7 +96,7 @@ def _story(seed: int, target: str = TALLY, nodes: int = 3, hostless: int = 0, **
 
 def owner_resumes(seed: int) -> list[str]:
     """A call becomes due while its owner is paused. Another node runs it, and the owner resumes with its old copy."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         task = story.submit(story.others[0], delay_ms=2_000)
         story.advance(1)
         with story.isolating(story.owner):
@@ -105,7 +108,7 @@ def owner_resumes(seed: int) -> list[str]:
 
 def owner_returns_during_a_long_call(seed: int) -> list[str]:
     """The node that hashing picks as owner is down when a long call starts, and returns while the call runs."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         story.cluster.crash(story.owner, wipe=False)
         task = story.submit(story.others[0], work_ms=14_000)
         story.wait_for(lambda: task.runs, 20)
@@ -122,7 +125,7 @@ def owner_returns_during_a_long_call(seed: int) -> list[str]:
 
 def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
     """A node that has seen all others die regains a majority before it learns that the queue's owner is alive."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         network, returning = story.cluster.network, story.owner
         cuts = {name: [(returning, name), (name, returning)] for name in story.others}
         for paths in cuts.values():
@@ -141,7 +144,7 @@ def isolated_node_returns_during_a_long_call(seed: int) -> list[str]:
 
 def owner_is_isolated(seed: int) -> list[str]:
     """An isolated owner runs the call that is submitted to it, and leaves a call of the majority alone."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         theirs = story.submit(story.others[0], delay_ms=4_000)
         story.advance(1)
         with story.isolating(story.owner):
@@ -155,7 +158,7 @@ def owner_is_isolated(seed: int) -> list[str]:
 
 def node_without_a_host_reaches_only_the_owner(seed: int) -> list[str]:
     """A node without a majority accepts a call. The owner, its only peer, must run that call once, and later calls."""
-    with _story(seed, nodes=4, hostless=1) as story:
+    with open_story(seed, nodes=4, hostless=1) as story:
         laptop = story.cluster.names[-1]
         story.leave_one_link(laptop, story.owner)
         story.advance(14)
@@ -172,7 +175,7 @@ def owner_reaches_only_one_voter(seed: int) -> list[str]:
     """An owner stays alive without a majority. The others must take over its queue, or its single-writer actor."""
     violations: list[str] = []
     for target in (TALLY, VAULT):
-        with _story(seed, target, nodes=4) as story:
+        with open_story(seed, target, nodes=4) as story:
             story.leave_one_link(story.owner, story.others[0])
             story.advance(3)
             tasks = [story.submit(node) for node in story.cluster.names]
@@ -183,7 +186,7 @@ def owner_reaches_only_one_voter(seed: int) -> list[str]:
 
 def one_of_two_returns(seed: int) -> list[str]:
     """The survivor of two voters runs the other's calls. The owner returns while a long call is running."""
-    with _story(seed, nodes=2) as story:
+    with open_story(seed, nodes=2) as story:
         task = story.submit(story.owner, delay_ms=2_000, work_ms=10_000)
         story.advance(1)
         story.cluster.crash(story.owner, wipe=False)
@@ -196,7 +199,7 @@ def one_of_two_returns(seed: int) -> list[str]:
 
 def operation_id_expires(seed: int) -> list[str]:
     """The owner dies between an opaque state's write and the call's removal, and an hour passes on all clocks."""
-    with _story(seed, VAULT) as story:
+    with open_story(seed, VAULT) as story:
         task = story.submit(story.others[0], delay_ms=1_000)
         story.advance(0.9)
         story.wait_for(lambda: task.number in story.work.vault_at(story.others[0]), 1, step=0.0001)
@@ -208,7 +211,7 @@ def operation_id_expires(seed: int) -> list[str]:
 
 def next_owner_lacks_a_removal(seed: int) -> list[str]:
     """A node misses a call's removal, and takes over the actor after its state has dropped the call's operation id."""
-    with _story(seed, VAULT, push_tree=False, repair_interval_ns=40 * 10**9) as story:
+    with open_story(seed, VAULT, push_tree=False, repair_interval_ns=40 * 10**9) as story:
         placement = story.cluster.nodes[story.owner].engine.runtime._kernel.placement  # private, as in `workload`
         heir = placement.winner(address_of(VAULT), story.others)
         story.submit(story.owner, delay_ms=1_000)
@@ -229,7 +232,7 @@ def next_owner_lacks_a_removal(seed: int) -> list[str]:
 
 def one_clock_jumps(seed: int) -> list[str]:
     """The owner's clock is an hour ahead for a while."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         task = story.submit(story.others[0], delay_ms=6_000)
         story.advance(1)
         story.cluster.jump_clock(story.owner, _HOUR_MS)
@@ -241,7 +244,7 @@ def one_clock_jumps(seed: int) -> list[str]:
 
 def call_kills_its_host(seed: int) -> list[str]:
     """A poison call is in flight together with healthy calls."""
-    with _story(seed, nodes=1) as story:
+    with open_story(seed, nodes=1) as story:
         poison, *healthy = [
             story.submit(story.owner, delay_ms=1_000, is_poison=not place, work_ms=50) for place in range(4)
         ]
@@ -254,7 +257,7 @@ def call_kills_its_host(seed: int) -> list[str]:
 
 def running_call_is_cancelled(seed: int) -> list[str]:
     """One call is cancelled at another node while it runs, and one just before it is due."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         story.advance(10)
         running = story.submit(story.owner, work_ms=3_000, cancel_ms=_HOUR_MS)
         waiting = story.submit(story.owner, delay_ms=1_010, cancel_ms=_HOUR_MS)
@@ -267,7 +270,7 @@ def running_call_is_cancelled(seed: int) -> list[str]:
 
 def call_is_cancelled_in_transit(seed: int) -> list[str]:
     """Calls are cancelled as soon as they are acknowledged, so the request may reach the owner before the call does."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         story.advance(10)
         tasks = []
         for _ in range(40):
@@ -279,7 +282,7 @@ def call_is_cancelled_in_transit(seed: int) -> list[str]:
 
 def call_fails_twice(seed: int) -> list[str]:
     """One handler raises in two of its three attempts, and another handler raises in all attempts."""
-    with _story(seed) as story:
+    with open_story(seed) as story:
         tasks = [story.submit(story.others[0], failing=failing) for failing in (2, 9)]
         story.advance(3)
         attempts = [[run.attempt for run in task.runs] for task in tasks]

@@ -7,6 +7,7 @@ from typing import Final
 
 from crdtmesh.common.cron_times import CronInvalid, parse_cron
 from crdtmesh.common.database_urls import DatabaseUrl
+from crdtmesh.common.nested_calls import parse_nested
 from crdtmesh.common.retry_policy import parse_policies
 from crdtmesh.controller import render
 from crdtmesh.controller.fields import Rejected
@@ -63,6 +64,11 @@ def _retry_policies(data):
         parse_policies(data.decode("utf-8", "replace"))
 
 
+def _nested_call(data):
+    call = parse_nested(data.decode("utf-8", "replace"), "a")
+    assert call is None or call == parse_nested(call.encoded(), "a")
+
+
 def _database_url(data):
     with suppress(ValueError):
         DatabaseUrl.parse(data.decode("utf-8", "replace")).text()
@@ -81,6 +87,7 @@ TARGETS: Final = (
         lambda: [b"CRON_TZ=Europe/Berlin 0 30 2 ? * SAT-SUN", b"*/5 22-2 1,L * 5#2", b"@every 1h30m", b"@daily"],
         _cron,
     ),
+    Target("nested_call", ("crdtmesh.common.nested_calls",), lambda: [b"a,b,2,1"], _nested_call),
     Target("retry_policies", ("crdtmesh.common.retry_policy",), lambda: [b'{"a":[5,1000,9000]}'], _retry_policies),
     Target("kubernetes_resources", ("crdtmesh.controller.",), lambda: [_RESOURCES], _resources),
     Target("invitation", ("crdtmesh.identity.invitations",), _token_seeds, _token),

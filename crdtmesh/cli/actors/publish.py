@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from crdtmesh.cli.support.client import JsonCommand, client_command, split_name
+from crdtmesh.cli.support.store_level import write_option
 from crdtmesh.cli.support.values import typed
 from crdtmesh.errors import ConfigError
 
@@ -22,9 +23,10 @@ if TYPE_CHECKING:
 @click.option(
     "--operation-id", default="", metavar="ID", help="With --keep: stateful subscribers apply each ID only once."
 )
+@write_option
 @client_command
 async def command(
-    client: Client, *, output: str, topic: str, argument: str | None, keep: bool, operation_id: str
+    client: Client, *, output: str, topic: str, argument: str | None, keep: bool, operation_id: str, write: str | None
 ) -> None:
     """Publish a message to the subscribers of a topic.
 
@@ -36,10 +38,10 @@ async def command(
     """
     from crdtmesh.wire.payloads import NULL
 
-    if operation_id and not keep:
+    if operation_id and not (keep or write):
         raise ConfigError("--operation-id identifies a durable message; add --keep")
     value = None if argument is None else typed(argument)
     if value is None and argument is not None:
         value = NULL
-    await client.publish(*split_name(topic), value, keep=keep, operation_id=operation_id)
+    await client.publish(*split_name(topic), value, keep=keep, write=write, operation_id=operation_id)
     click.echo(json.dumps({"published": True}) if output == "json" else "published")

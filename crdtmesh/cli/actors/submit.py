@@ -11,6 +11,7 @@ import click
 from crdtmesh.cli.actors.job import follow
 from crdtmesh.cli.support.client import JsonCommand, client_command, seconds, split_name
 from crdtmesh.cli.support.due_times import at_option, delay_option, parse_due
+from crdtmesh.cli.support.store_level import write_option
 from crdtmesh.cli.support.values import typed
 from crdtmesh.common.terminal_text import visible
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 @click.option("--job-timeout", metavar="TIME", help="How long one attempt may take. Default: no limit.")
 @at_option
 @delay_option
+@write_option
 @click.option("--parent", default="", metavar="TEMPLATE", help="The actor's template, if it is an instance.")
 @click.option("--follow", "is_followed", is_flag=True, help="Show its progress, and then its result.")
 @client_command
@@ -44,6 +46,7 @@ async def command(  # noqa: PLR0913 - one for each option
     job_timeout: str | None,
     at: str | None,
     delay: str | None,
+    write: str | None,
     parent: str,
     is_followed: bool,
 ) -> None:
@@ -77,6 +80,7 @@ async def command(  # noqa: PLR0913 - one for each option
         timeout=timeout_s,
         at=time,
         delay=delay_s,
+        write=write,
     )
     if failure is not None:
         advice = f"; to run it again: crdtmesh job {shlex.quote(job_id)} --retry"

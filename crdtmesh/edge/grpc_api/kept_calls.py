@@ -67,9 +67,8 @@ class KeptCallsServicer:
             if job is not None and job.run.is_running:
                 call.fraction, call.text = job.run.fraction, job.run.text
             elif job is not None and job.reason and not job.is_final:  # it waits for a retry
-                call.reason, call.at_ms = job.reason, max(call.at_ms, job.due_ms)
-            if not response.may_change:
-                call.reason = _without_values(call.reason)
+                call.reason = job.reason if response.may_change else _without_values(job.reason)
+                call.at_ms = max(call.at_ms, job.due_ms)
         return response
 
     def _selection(self, request: kept_calls_pb2.ListKeptCallsRequest) -> Selection:
@@ -186,7 +185,7 @@ def _to_proto(row: ListedCall, *, shows_arguments: bool) -> kept_calls_pb2.KeptC
         action=row.action,
         at_ms=row.at_ms,
         times=row.times,
-        reason=row.reason,
+        reason=row.reason if shows_arguments else _without_values(row.reason),
         by=row.by,
     )
     if shows_arguments and row.argument_bytes:

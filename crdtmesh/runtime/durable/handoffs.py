@@ -2,7 +2,8 @@
 
 An actor moves when a host connects to the node that rendezvous hashing prefers. A new ballot would preempt the turn
 that still runs on the previous node, and its handler would run again. So if the actor has due tasks, the new node first
-polls the other nodes that host it, until none has a task of it in flight.
+polls the other nodes that host it, until none has a task of it in flight. An actor that is activated at registration
+comes too early to know of tasks and hosts, so it polls all voters.
 
 Safety does not depend on this. A peer that does not respond promptly, or does not know the request, counts as idle.
 """
@@ -28,6 +29,9 @@ MOVING_NS: Final = 60_000_000_000
 
 CALLER_WAIT_NS: Final = 5_000_000_000
 """The longest wait if an ordinary call is queued. It is the default drain timeout, and half of a client's timeout."""
+
+LINK_WAIT_NS: Final = 1_000_000_000
+"""How long after its host has connected a node waits for a missing link, because it may have just started."""
 
 POLL_NS: Final = 100_000_000
 _TIMEOUT_MS: Final = 1_000
@@ -66,24 +70,33 @@ class Handoffs:
         self._replies = replies
         self._take_ballot = take_ballot
         self._moving_until_ns = 0
+        self._linking_until_ns = 0
         self._waits: dict[ActorAddress, _Wait] = {}
         self._polls: deque[tuple[int, _Wait, str]] = deque()
 
     def host_connected(self) -> None:
         """Records that actors may be about to move to this node."""
         self._moving_until_ns = self._kernel.now_ns + MOVING_NS
+        if not self._kernel.lease.is_current:
+            self._linking_until_ns = self._kernel.now_ns + LINK_WAIT_NS
 
     def begin(self, activation: Activation, now_ns: int) -> None:
         """Requests an activation's first ballot, as soon as no other node runs a task of its actor."""
-        actor = activation.definition.address
-        may_be_running = now_ns < self._moving_until_ns and self._dispatcher.has_due_tasks(actor)
-        peers = self._offers.nodes(actor) if may_be_running and activation.phase is Phase.LOADING else ()
+        peers = self._possible_owners(activation) if now_ns < self._moving_until_ns else []
         if not peers:
             self._take_ballot(activation, now_ns=now_ns)
             return
-        wait = self._waits[actor] = _Wait(activation, now_ns, set(peers))
+        wait = self._waits[activation.definition.address] = _Wait(activation, now_ns, set(peers))
         for peer in peers:
             self._poll(wait, peer)
+
+    def _possible_owners(self, activation: Activation) -> list[str]:
+        actor = activation.definition.address
+        if activation.phase is not Phase.LOADING:
+            return []
+        if activation.definition.is_eager and not actor.parent:
+            return sorted(self._kernel.lease.voters.union(self._offers.nodes(actor)) - {self._kernel.placement.node})
+        return list(self._offers.nodes(actor)) if self._dispatcher.has_due_tasks(actor) else []
 
     def asked(self, turn: Turn, actor: ActorAddress, now_ns: int) -> None:
         """Answers a peer's `HANDOFF`. A node that cannot finish its tasks, or waits itself, must not hold others up."""
@@ -91,7 +104,7 @@ class Handoffs:
         self._replies.reply(turn, _BUSY if is_busy else "", b"")
 
     def tick(self, *, now_ns: int) -> None:
-        """Polls the peers again that were busy."""
+        """Polls the peers again that were busy or not linked."""
         while self._polls and self._polls[0][0] <= now_ns:
             _, wait, peer = self._polls.popleft()
             self._poll(wait, peer)
@@ -103,16 +116,23 @@ class Handoffs:
     def _poll(self, wait: _Wait, peer: str) -> None:
         activation, now_ns = wait.activation, self._kernel.now_ns
         is_overdue = now_ns >= wait.since_ns + CALLER_WAIT_NS and not all(turn.is_task for turn in activation.mailbox)
-        if is_overdue or activation.phase is not Phase.LOADING or peer not in self._routes.reachable:
+        if is_overdue or activation.phase is not Phase.LOADING:
             self._cleared(wait, peer)
-            return
-        actor, done = activation.definition.address, partial(self._answered, wait, peer)
-        self._workflows.ask(peer, actor, HANDOFF, now_ns=now_ns, done=done, timeout_ms=_TIMEOUT_MS)
+        elif peer in self._routes.reachable:
+            actor, done = activation.definition.address, partial(self._answered, wait, peer)
+            self._workflows.ask(peer, actor, HANDOFF, now_ns=now_ns, done=done, timeout_ms=_TIMEOUT_MS)
+        elif now_ns < self._linking_until_ns:
+            self._poll_later(wait, peer)
+        else:
+            self._cleared(wait, peer)
 
     def _answered(self, wait: _Wait, peer: str, answer: CallFailure | str) -> None:
-        if answer != _BUSY:
+        if answer == _BUSY:
+            self._poll_later(wait, peer)
+        else:
             self._cleared(wait, peer)
-            return
+
+    def _poll_later(self, wait: _Wait, peer: str) -> None:
         due_ns = self._kernel.now_ns + POLL_NS
         self._polls.append((due_ns, wait, peer))
         self._kernel.timers.arm_by(TimedTask.HANDOFF, due_ns)

@@ -3,8 +3,8 @@
 Only the host knows whether a handler has started, so the node asks, and the host *returns* a task by failing it with
 `no_host`. That failure is transient, and costs no attempt. A host or peer that ignores the request runs the task.
 
-Tasks are recalled when a node or a host stops, when their actor moves (`routing.lifecycle`), and when a consumer has a
-backlog while another consumer of its group is idle.
+Tasks are recalled when a node or a host stops, and when a consumer has a backlog while another consumer of its group
+is idle.
 """
 
 from collections.abc import Iterable
@@ -66,7 +66,7 @@ class Recalls:
         payload = turn.call[4]
         for start in range(0, len(payload), _NUMBER_BYTES):
             task = turn.caller.calls.get(int.from_bytes(payload[start : start + _NUMBER_BYTES], "big"))
-            if task is not None and task.is_task:
+            if task is not None:
                 self._turns.recall(task)
         self._replies.reply(turn, "", b"")
 

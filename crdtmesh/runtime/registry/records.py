@@ -11,7 +11,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from crdtmesh.common.call_metadata import STORE_METADATA, WAITING_METADATA
+from crdtmesh.common.call_metadata import CONSUMER_METADATA, STORE_METADATA, WAITING_METADATA
 from crdtmesh.common.levels import level_in
 from crdtmesh.common.nested_calls import NESTED_METADATA, NestedCall, parse_nested
 from crdtmesh.crdts.core.base import WHOLE, Touched
@@ -161,9 +161,9 @@ class Turn:
 
     @property
     def is_task(self) -> bool:
-        """Whether the call is an attempt of a durable call or message."""
+        """Whether the call is an attempt of a durable call or message, which its sender retries."""
         extra = self.call[6]
-        return extra is not None and extra.is_kept
+        return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)
 
     @property
     def nested(self) -> NestedCall | None:
@@ -178,7 +178,8 @@ class Turn:
         extra = self.call[6]
         if extra is None:
             return IdSource.CLIENT
-        if extra.is_kept:
+        # A durable message from a peer arrives as a one-way call.
+        if extra.is_kept or (self.is_one_way and not self.is_clients_own):
             return IdSource.TASK
         return IdSource.NESTED if WAITING_METADATA in extra.metadata else IdSource.CLIENT
 

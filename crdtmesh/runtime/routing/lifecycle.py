@@ -284,9 +284,6 @@ class Lifecycle:
             address = activation.definition.address
             is_here = activation.phase in {Phase.ACTIVE, Phase.LOADING}
             if is_here and not self._placement.owns(address, self._remote_offers.nodes(address)):
-                for turn in activation.in_flight:
-                    if turn.is_task:
-                        self._turns.recall(turn)
                 self._move(activation, now_ns)
 
     def settle_drained(self, *, now_ns: int) -> None:

@@ -26,7 +26,7 @@ import itertools
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from crdtmesh.common.call_metadata import CONSUMER_METADATA, FOLD_METADATA
+from crdtmesh.common.call_metadata import FOLD_METADATA
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import ReplicationError
 from crdtmesh.runtime.definition import FOLD_ACTION, RESOLVE_ACTION, ActorDefinition, StateKind
@@ -158,8 +158,9 @@ class Turns:
                 return False
             self.dispatch_concurrent(definition, host, turn, now_ns=now_ns)
             return True
+        # One-way calls that nobody retries are not pipelined, because all in flight would be lost with the host.
         if activation.in_flight and (
-            (turn.is_one_way and not _is_retried(turn)) or (turn.operation_id and self._may_be_done(activation, turn))
+            (turn.is_one_way and not is_task) or (turn.operation_id and self._may_be_done(activation, turn))
         ):
             return False
         extra = turn.call[6]
@@ -413,12 +414,3 @@ class Turns:
             view.close()
             if not activation.host.keeps_state:
                 activation.forget_copy()
-
-
-def _is_retried(turn: Turn) -> bool:
-    """Whether the sender retries this one-way call. It does so for durable calls and load-balanced messages.
-
-    Other one-way calls are not pipelined, because all that are in flight would be lost if the host died.
-    """
-    extra = turn.call[6]
-    return extra is not None and (extra.is_kept or CONSUMER_METADATA in extra.metadata)

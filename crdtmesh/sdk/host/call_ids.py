@@ -8,6 +8,7 @@ turn with `SCOPE_METADATA`, and the argument is then part of a call's identity.
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import json
 from collections import Counter
@@ -73,9 +74,27 @@ def _digest(*parts: str) -> str:
 
 
 def _fingerprint(argument: Any, type_url: str, payload: bytes) -> str:
-    """Hashes an argument, ignoring the order of keys, which may differ between processes."""
+    """Hashes an argument, ignoring the order of keys and of sets, which may differ between processes."""
     if isinstance(argument, Message):
         payload = argument.SerializeToString(deterministic=True)
     elif type_url == payloads.JSON_TYPE_URL:
-        payload = json.dumps(payloads.decode(type_url, payload), sort_keys=True).encode()
+        plain = payloads.decode(type_url, payload)
+        payload = json.dumps(_unordered(plain) if _has_set(argument) else plain, sort_keys=True).encode()
     return hashlib.sha256(payload).hexdigest()
+
+
+def _has_set(value: Any) -> bool:
+    if isinstance(value, list | tuple):
+        return any(map(_has_set, value))
+    if isinstance(value, dict):
+        return any(map(_has_set, value.values()))
+    if dataclasses.is_dataclass(value):
+        return any(_has_set(getattr(value, field.name)) for field in dataclasses.fields(value))
+    return _has_set(vars(value)) if hasattr(value, "model_dump") else isinstance(value, set | frozenset)
+
+
+def _unordered(plain: Any) -> Any:
+    """Sorts all lists of a JSON value, because JSON does not show which of them were sets."""
+    if isinstance(plain, list):
+        return sorted(json.dumps(_unordered(each), sort_keys=True) for each in plain)
+    return {key: _unordered(each) for key, each in plain.items()} if isinstance(plain, dict) else plain

@@ -21,6 +21,12 @@ def test_only_operators_see_arguments(role: str, sees: bool) -> None:
     assert sees is (b"a card" in told.SerializeToString())
 
 
+def test_only_operators_see_a_reason_that_may_quote_the_argument() -> None:
+    row = ROW._replace(reason="handler_error: expected a number, got 'a card'")
+    assert row.reason == _to_proto(row, shows_arguments=True).reason
+    assert "handler_error: only operators see the message" == _to_proto(row, shows_arguments=False).reason
+
+
 def test_only_operators_can_change_durable_calls() -> None:
     for method in ("RetryCalls", "DropCalls", "Schedule"):
         assert {"operator", "local"} == METHODS[f"crdtmesh.v1.Actors/{method}"]

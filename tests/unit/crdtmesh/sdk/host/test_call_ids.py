@@ -1,0 +1,50 @@
+"""The ids of nested calls are the same in every process and release that may run an attempt."""
+
+import hashlib
+
+from pydantic import BaseModel
+
+from crdtmesh.common.call_metadata import ATTEMPT_METADATA, RAISED_METADATA, SCOPE_METADATA
+from crdtmesh.common.levels import OPERATION_METADATA
+from crdtmesh.sdk.actors.context import Context
+from crdtmesh.sdk.host.call_ids import CallIds
+from crdtmesh.sdk.transport.refs import ActorRef
+from crdtmesh.wire import payloads
+
+JOB = {SCOPE_METADATA: "1"}
+
+
+class Seats(BaseModel):
+    numbers: set[int]
+
+
+def ids_of(metadata, *arguments, repeats_calls=False):
+    context = Context(None, ref=ActorRef("s", "work"), action="run")
+    context.metadata = {OPERATION_METADATA: "job-7", **metadata}
+    ids = CallIds(context, repeats_calls=repeats_calls, aliases={})
+    return [
+        ids.next(ActorRef("s", "stock"), "take", each, payloads.encode(each), "").operation_id for each in arguments
+    ]
+
+
+def test_turn_without_a_scope_keeps_the_ids_of_version_0_2():
+    identity = b"job-7,s,work,,s,stock,,take,1".replace(b",", b"\x1f")
+    assert [hashlib.sha256(identity).hexdigest()[:32]] == ids_of({}, "milk")
+
+
+def test_ids_of_a_job_follow_the_arguments_and_count_identical_calls():
+    milk, tea, more_milk = ids_of(JOB, "milk", "tea", "milk")
+    assert milk != more_milk
+    assert [tea, milk] == ids_of(JOB, "tea", "milk")
+
+
+def test_order_matters_in_lists_but_not_in_dicts_and_sets():
+    assert ids_of(JOB, [0, 8]) != ids_of(JOB, [8, 0])
+    assert ids_of(JOB, {"a": 1, "b": 2}) == ids_of(JOB, {"b": 2, "a": 1})
+    assert ids_of(JOB, Seats(numbers=[0, 8])) == ids_of(JOB, Seats(numbers=[8, 0]))  # they collide, so order shows
+
+
+def test_repeated_calls_get_new_ids_after_an_exception_but_not_after_a_crash():
+    first = ids_of(JOB, "milk", repeats_calls=True)
+    assert first == ids_of({**JOB, ATTEMPT_METADATA: "2"}, "milk", repeats_calls=True)
+    assert first != ids_of({**JOB, RAISED_METADATA: "0.1"}, "milk", repeats_calls=True)
