@@ -43,16 +43,29 @@ jobs:
 
   image:
     needs: source
-    runs-on: ubuntu-latest
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, os: ubuntu-latest}
+          - {architecture: arm64, os: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.os }}
+    env:
+      ARCHITECTURE: ${{ matrix.architecture }}
     steps:
       - uses: actions/checkout@v5
+      - run: podman build --file deploy/Containerfile --tag "crdtmesh:${GITHUB_REF_NAME#v}" .
+      - name: The image starts a node
+        run: |
+          podman run --detach --name node "crdtmesh:${GITHUB_REF_NAME#v}"
+          trap 'podman logs node' EXIT
+          timeout 120 sh -c 'until podman exec node crdtmesh status; do sleep 2; done'
+          podman stop node
       - run: |
-          podman build --file deploy/Containerfile --tag "crdtmesh:${GITHUB_REF_NAME#v}" .
           mkdir dist
-          podman save "crdtmesh:${GITHUB_REF_NAME#v}" | gzip >"dist/crdtmesh-image-$GITHUB_REF_NAME.tar.gz"
+          podman save "crdtmesh:${GITHUB_REF_NAME#v}" | gzip >"dist/crdtmesh-image-$GITHUB_REF_NAME-$ARCHITECTURE.tar.gz"
       - uses: actions/upload-artifact@v4
         with:
-          name: dist-image
+          name: dist-image-${{ matrix.architecture }}
           path: dist
 
   draft:

@@ -60,7 +60,7 @@ jobs:
           python-version: "3.14"
       - run: python -m pip install .
       - run: python -P -c "from crdtmesh.sdk import Client, Host, sync"
-      - run: (crdtmesh status --timeout 1 2>&1 || true) | grep "start a node"
+      - run: (crdtmesh status --timeout 10 2>&1 || true) | grep "start a node" # a refusal takes two seconds
       - run: (crdtmesh up 2>&1 || true) | grep WSL
 
   all:
