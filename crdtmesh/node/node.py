@@ -64,7 +64,7 @@ from crdtmesh.node.work import work_of, work_warnings
 from crdtmesh.observability import logs
 from crdtmesh.observability.descriptors import raise_limit
 from crdtmesh.observability.memory import MemoryWatch, default_bytes_max
-from crdtmesh.observability.metrics import Counts, Gauges, Metrics
+from crdtmesh.observability.metrics import Counts, Gauges, Metrics, VoterGauges
 from crdtmesh.observability.stalls import StallWatch
 from crdtmesh.replication.outputs import EntryKey, Explanation
 from crdtmesh.replication.replica import Replica
@@ -226,7 +226,7 @@ class Node:
     @property
     def is_ready(self) -> bool:
         """Whether the node is ready for calls."""
-        return self._state() == "ready" and not self._actors.problem
+        return self._state() == "ready" and not self._bootstrapper.lacks_state and not self._actors.problem
 
     @property
     def actors_problem(self) -> str:
@@ -250,6 +250,7 @@ class Node:
         counters = engine.counters
         majority = views.majority_view(engine.replica, views.reached(engine, self.name))
         majority.votes, majority.expected_nodes = self.config.votes, self.config.expected_nodes
+        majority.is_lost = self._voter_gauges().spare < 0
         work = work_of(engine.runtime, wall_ms=wall_clock_ms())
         return StatusResponse(
             name=self.config.name,
@@ -399,6 +400,7 @@ class Node:
             invitation=Invitation(config.identity.inviter(config.name)),
             search_s=search_s(config, mesh_exists=storage.pool_has_voter),
             is_empty=not replica.systems(),
+            needs_peers=config.expected_nodes > 1 or not config.votes,
         )
         self._closing.callback(self._bootstrapper.close)
         self._removals = Removals(self._engine, self._voters, wall_ms=wall_clock_ms)
@@ -588,6 +590,10 @@ class Node:
             return "store_unreachable"
         return "starting" if self._actors.are_awaited or self._bootstrapper.awaits_state else "ready"
 
+    def _voter_gauges(self) -> VoterGauges:
+        engine = self._engine
+        return views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable())
+
     def _counters(self) -> dict[str, int]:
         """Returns the counters since the start, under the names that `status` shows."""
         own = (self._membership.counters(), self._links.counters.named(), self._security.counters())
@@ -611,7 +617,7 @@ class Node:
             is_application_down=bool(self._actors.problem),
             stall_worst_s=self._stalls.worst_s,
             certificate_ends_s=self._security.expires_s,
-            voters=views.voter_gauges(engine.replica, views.reached(engine, self.name), self._membership.unable()),
+            voters=self._voter_gauges(),
             room_bytes=self._storage.free_bytes(),
             nodes=self._membership.states(),
             work=work_of(engine.runtime, wall_ms=wall_clock_ms()),

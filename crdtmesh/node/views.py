@@ -172,6 +172,8 @@ def warnings_of(
     yield from (older.says(name=name) for name in gate.older if name not in unsupported)
     yield from (Condition.VOTER_WITHOUT_DATA.says(name=name) for name in voters.without_disk())
     yield from (Condition.PEER_AWAITED.says(name=name) for name in bootstrapper.awaited)
+    if bootstrapper.lacks_state:
+        yield Condition.STATE_AWAITED.says()
     if bootstrapper.values_yielded:
         yield Condition.VALUES_GIVEN.says(count=bootstrapper.values_yielded)
 

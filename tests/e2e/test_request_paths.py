@@ -30,7 +30,7 @@ def requests(state):
         "delete of a missing key": partial(state.delete, "shop", "missing", "PNCounter"),
         "sold out": partial(update, "stock", "BoundedCounter", DECREMENT),
         "operation of another type": partial(update, "tags", "ORSet", INCREMENT),
-        "type that cannot expire": partial(update, "total", "GCounter", INCREMENT, ttl=5),
+        "type that cannot expire": partial(update, "seen", "GSet", Operation("add", (1,)), ttl=5),
         "key too long": partial(update, "k" * 10_000, "PNCounter", INCREMENT),
         "empty key": partial(update, "", "PNCounter", INCREMENT),
         "reserved system": partial(state.update, "_mesh", "visits", "PNCounter", INCREMENT),

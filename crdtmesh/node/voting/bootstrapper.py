@@ -7,6 +7,8 @@ miss peers. Safety comes from the rule for yielding (`crdtmesh.replication.quoru
 The hellos of a new link show both sides which of them must yield. That node rejects the link before any state is
 exchanged, yields, closes its other links, and dials again.
 
+A new node that has had a link to a member knows that a mesh exists, so it does not bootstrap if that member stalls.
+
 An invited node never bootstraps, and the only single-node mesh that it joins is its inviter's. Without this rule:
 
     n0 sold a ticket to anna, invites n1 and n2, and is switched off. They find each other and form a multi-node
@@ -64,6 +66,7 @@ class Bootstrapper:
         invitation: the invitation with which this node joined, if any.
         search_s: how long to search for peers; 0 if there is no way to find any.
         is_empty: whether this node started without state.
+        needs_peers: whether this node's settings say that it is not meant to be a mesh by itself.
 
     Attributes:
         values_yielded: how many values lost their ballot when this node dissolved its own mesh to join another.
@@ -78,6 +81,7 @@ class Bootstrapper:
         invitation: Invitation | None = None,
         search_s: float = DISCOVERY_WAIT_S,
         is_empty: bool = True,
+        needs_peers: bool = False,
     ) -> None:
         self.values_yielded = 0
         self._engine = engine
@@ -89,6 +93,9 @@ class Bootstrapper:
         self._search_s = search_s
         self._awaits_state = is_empty
         self._linked: dict[str, BootstrapStatus] = {}
+        self._lacks_state = needs_peers and self.status.is_new
+        # The peers that belonged to a mesh at their latest handshake. Recorded only while this node lacks the state.
+        self._members: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._began_s: float | None = None
         self._is_yielding = False
@@ -117,7 +124,8 @@ class Bootstrapper:
             self._timer.cancel()
 
     def go_on_without(self, name: str) -> None:
-        """Stops waiting for the inviter if it is the node that an operator has declared permanently gone."""
+        """Stops waiting for a member or the inviter that an operator has declared permanently gone."""
+        self._members.discard(name)
         if name == self._invitation.by:
             self._invitation.forget()
             self._search()
@@ -129,7 +137,11 @@ class Bootstrapper:
         """The sorted names of the peers that this new node is waiting for instead of bootstrapping a mesh."""
         if not self.status.is_new or self._searched_s < self._search_s:
             return []
-        return [self._invitation.by] if self._invitation.by else sorted(self._unlinked)
+        return (
+            [self._invitation.by]
+            if self._invitation.by
+            else sorted(self._unlinked | self._members.difference(self._linked))
+        )
 
     @property
     def awaits_state(self) -> bool:
@@ -137,6 +149,17 @@ class Bootstrapper:
         if self._awaits_state and self._began_s is not None:
             self._awaits_state = not self._bootstrap.has_first_state and self._may_get_state()
         return self._awaits_state
+
+    @property
+    def lacks_state(self) -> bool:
+        """Whether this node needs peers, and has neither caught up with a mesh nor bootstrapped one with a majority.
+
+        Unlike `awaits_state`, this has no time limit. It fails the readiness check but does not delay the start,
+        because the first node of a mesh must finish starting before its peers exist.
+        """
+        if self._lacks_state:
+            self._lacks_state = not self._bootstrap.has_state_of(self._members)
+        return self._lacks_state
 
     async def wait_for_state(self, *, is_stopping: Callable[[], bool]) -> None:
         """Waits until `awaits_state` is false or the node is stopping."""
@@ -175,6 +198,10 @@ class Bootstrapper:
         if own == INVITED != theirs and theirs.step < SEVERAL and peer != self._invitation.by:
             return f"this node waits for {self._invitation.by!r:.64}, which invited it"
         self._linked[peer] = theirs
+        if theirs.is_new:
+            self._members.discard(peer)
+        elif own.is_new or self.lacks_state:
+            self._members.add(peer)
         return ""
 
     def parted(self, peer: str) -> None:
@@ -223,7 +250,7 @@ class Bootstrapper:
     def _is_first(self) -> bool:
         """Returns whether this node should bootstrap: the search found no mesh, and no node that should go first."""
         searched_s = self._searched_s
-        if self._invitation.by or searched_s < self._search_s:
+        if self._invitation.by or self._members or searched_s < self._search_s:
             return False
         if searched_s < UNLINKED_S and self._unlinked:
             return False

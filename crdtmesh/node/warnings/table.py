@@ -264,6 +264,10 @@ class Condition(Enum):
         "expected_nodes = {expected} requires {needed} voters for a majority, and this node reaches {reached}: start "
         "more nodes, or if the cluster has shrunk permanently, restart each node with a lower expected_nodes",
     )
+    STATE_AWAITED = _Row(
+        "this node is not ready, because it started empty and has not received its cluster's state; start the other "
+        "nodes, and check discovery and --join",
+    )
     PEER_AWAITED = _Row(
         "this node is new, and requests that need a majority wait for a link to {name!r:.64}: start that node, "
         "or continue without it by crdtmesh members remove {name:.64}",

@@ -17,14 +17,14 @@ No message reveals these changes before they are on disk, so after a crash the n
 `node.voting.bootstrapper` decides when to yield. `tests/property/founding_model.py` shows what fails without each rule.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.values import PlainValue
 from crdtmesh.replication.agreement.registers import GONE_MS, REGISTER_TYPE, STAMPS_TAG, UNTIL_TAG, current
 from crdtmesh.replication.kernel import Kernel
-from crdtmesh.replication.levels import FOUNDED_KEY, MESH_SYSTEM
+from crdtmesh.replication.levels import FOUNDED_KEY, MAJORITY, MESH_SYSTEM
 from crdtmesh.replication.outputs import EntryKey
 from crdtmesh.replication.quorum.bootstrap_status import (
     DISK_TAG_CHARS,
@@ -36,7 +36,7 @@ from crdtmesh.replication.quorum.bootstrap_status import (
 )
 from crdtmesh.replication.quorum.coordinator import Coordinator
 from crdtmesh.replication.quorum.recovery import Recovery
-from crdtmesh.replication.quorum.voter_lists import VoterLists
+from crdtmesh.replication.quorum.voter_lists import VoterLists, needed_of
 from crdtmesh.replication.quorum.voter_registrations import register
 from crdtmesh.replication.state.entry import Entry
 from crdtmesh.replication.task_kinds import Timer
@@ -101,6 +101,21 @@ class Bootstrap:
     def has_first_state(self) -> bool:
         """Whether this node has received all events of at least one other node, or has counted toward quorum before."""
         return self._recovery.has_first_state
+
+    def has_state_of(self, members: Collection[str]) -> bool:
+        """Returns whether this node has caught up with a mesh, or has bootstrapped one together with a majority.
+
+        Args:
+            members: the peers that already belonged to a mesh when they linked to this node.
+        """
+        voters, recovery = self._voters.of(MESH_SYSTEM), self._recovery
+        if not voters - {self._kernel.node}:
+            return False
+        if recovery.counts(MESH_SYSTEM):
+            return True
+        if members:
+            return not recovery.fetched_from.isdisjoint(members)
+        return bool(recovery.fetched_from) and len(voters) >= needed_of(MAJORITY, voters, self._kernel)
 
     def create_mesh(self, *, wall_ms: int) -> None:
         """Makes this node the first voter of a new mesh. The node must not know any voters.

@@ -70,6 +70,7 @@ class Recovery:
 
     Attributes:
         unlisted: peers that have had a link and have not yet appeared as voters or non-voters.
+        fetched_from: the peers whose events this process has fetched completely.
         handoff_id: the hash of the voter list under which this node fetched a majority's state in order to remove a
             voter; otherwise 0. Under that list it answers catch-up requests like a caught-up voter, even if it is not
             listed.
@@ -92,6 +93,7 @@ class Recovery:
         self._promises = promises
         self._counter = self._number = number
         self.unlisted: frozenset[str] = frozenset()
+        self.fetched_from: set[str] = set()
         self.handoff_id = 0
         self._unknown_voters = UnknownVoters(kernel, registrations, number=number ^ _UNKNOWN_VOTERS_BIT)
         # Whether this disk has every write that this node ever confirmed. Having data does not prove that, because a
@@ -209,6 +211,7 @@ class Recovery:
         self._has_history = self._is_new = self._is_reconciled = self._was_alone = self._has_met = False
         self._times_registered = self.handoff_id = self._complete_under_id = 0
         self.unlisted = frozenset()
+        self.fetched_from.clear()
         self._waiting.clear()
         self._unknown_voters.forget()
         self._store()
@@ -359,9 +362,10 @@ class Recovery:
             self._unknown_voters.ask(peer)
 
     def peer_down(self, peer: str) -> None:
-        """Handles a lost link: drops the peer's deferred catch-up request, and its response if that is incomplete."""
+        """Handles a lost link: drops the peer's deferred catch-up request, and a response that is of no use."""
         self._waiting.pop(peer, None)
-        if peer in self._targets and not self._targets[peer].is_complete:
+        is_needed = self._registrations.is_listed or not self._has_met
+        if peer in self._targets and not (is_needed and self._targets[peer].is_complete):
             del self._targets[peer]
 
     def on_mark(self, peer: str, system: System, mark: quorum_wire.Mark) -> None:
@@ -414,8 +418,10 @@ class Recovery:
                 del self._targets[peer]
                 (self._uncounted if targets.status is quorum_wire.VoterStatus.UNCOUNTED else self._reached).add(peer)
                 self._has_met_complete_peer |= targets.status is quorum_wire.VoterStatus.WHOLE
+                self.fetched_from.add(peer)
                 self._meet()
-        if self.is_reconciled:
+        # A non-voter continues, because the first peer that it has caught up with may be as empty as itself.
+        if self.is_reconciled and self._registrations.is_listed:
             self._targets.clear()
 
     def _meet(self) -> None:

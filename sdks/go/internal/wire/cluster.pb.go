@@ -709,6 +709,8 @@ type MajorityStatus struct {
 	// The settings `votes` and `expected_nodes` that this node was started with.
 	Votes         bool   `protobuf:"varint,5,opt,name=votes,proto3" json:"votes,omitempty"`
 	ExpectedNodes uint32 `protobuf:"varint,6,opt,name=expected_nodes,json=expectedNodes,proto3" json:"expected_nodes,omitempty"`
+	// Too few voters can confirm writes, because they are unreachable, read-only or have not caught up.
+	IsLost        bool `protobuf:"varint,7,opt,name=is_lost,json=isLost,proto3" json:"is_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,6 +785,13 @@ func (x *MajorityStatus) GetExpectedNodes() uint32 {
 		return x.ExpectedNodes
 	}
 	return 0
+}
+
+func (x *MajorityStatus) GetIsLost() bool {
+	if x != nil {
+		return x.IsLost
+	}
+	return false
 }
 
 type SecurityStatus struct {
@@ -2181,14 +2190,15 @@ const file_crdtmesh_v1_cluster_proto_rawDesc = "" +
 	"\aPeerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\x04R\x06events\x12\x0e\n" +
-	"\x02ms\x18\x03 \x01(\x04R\x02ms\"\xb3\x01\n" +
+	"\x02ms\x18\x03 \x01(\x04R\x02ms\"\xcc\x01\n" +
 	"\x0eMajorityStatus\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\tR\x04list\x12\x16\n" +
 	"\x06voters\x18\x02 \x03(\tR\x06voters\x12\x18\n" +
 	"\amissing\x18\x03 \x03(\tR\amissing\x12\x1e\n" +
 	"\vmay_be_away\x18\x04 \x01(\rR\tmayBeAway\x12\x14\n" +
 	"\x05votes\x18\x05 \x01(\bR\x05votes\x12%\n" +
-	"\x0eexpected_nodes\x18\x06 \x01(\rR\rexpectedNodes\"\xb4\x01\n" +
+	"\x0eexpected_nodes\x18\x06 \x01(\rR\rexpectedNodes\x12\x17\n" +
+	"\ais_lost\x18\a \x01(\bR\x06isLost\"\xb4\x01\n" +
 	"\x0eSecurityStatus\x12'\n" +
 	"\x0flinks_encrypted\x18\x01 \x01(\bR\x0elinksEncrypted\x12)\n" +
 	"\x10gossip_encrypted\x18\x02 \x01(\bR\x0fgossipEncrypted\x12 \n" +

@@ -145,20 +145,22 @@ class PeerLag(_message.Message):
     def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., ms: _Optional[int] = ...) -> None: ...
 
 class MajorityStatus(_message.Message):
-    __slots__ = ("list", "voters", "missing", "may_be_away", "votes", "expected_nodes")
+    __slots__ = ("list", "voters", "missing", "may_be_away", "votes", "expected_nodes", "is_lost")
     LIST_FIELD_NUMBER: _ClassVar[int]
     VOTERS_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
     MAY_BE_AWAY_FIELD_NUMBER: _ClassVar[int]
     VOTES_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_NODES_FIELD_NUMBER: _ClassVar[int]
+    IS_LOST_FIELD_NUMBER: _ClassVar[int]
     list: str
     voters: _containers.RepeatedScalarFieldContainer[str]
     missing: _containers.RepeatedScalarFieldContainer[str]
     may_be_away: int
     votes: bool
     expected_nodes: int
-    def __init__(self, list: _Optional[str] = ..., voters: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., may_be_away: _Optional[int] = ..., votes: _Optional[bool] = ..., expected_nodes: _Optional[int] = ...) -> None: ...
+    is_lost: bool
+    def __init__(self, list: _Optional[str] = ..., voters: _Optional[_Iterable[str]] = ..., missing: _Optional[_Iterable[str]] = ..., may_be_away: _Optional[int] = ..., votes: _Optional[bool] = ..., expected_nodes: _Optional[int] = ..., is_lost: _Optional[bool] = ...) -> None: ...
 
 class SecurityStatus(_message.Message):
     __slots__ = ("links_encrypted", "gossip_encrypted", "certificate", "certificate_ends_s")

@@ -14,7 +14,7 @@ from tests.unit.crdtmesh.replication.mesh import Mesh
 OLD = single_node_status("old", 20, "01234567")
 
 
-def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None) -> Bootstrapper:
+def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None, **options: Any) -> Bootstrapper:
     """Returns the bootstrapper of a node whose engine yields immediately."""
     replica = mesh[name].replica
     engine: Any = SimpleNamespace(
@@ -22,7 +22,7 @@ def bootstrapper_of(mesh: Mesh, name: str, invitation: Invitation | None = None)
         create_mesh=lambda: replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms),
         dissolve_mesh=lambda: replica.bootstrap.dissolve_mesh(wall_ms=mesh.wall_ms),
     )
-    return Bootstrapper(engine, name, relink=lambda: None, invitation=invitation, search_s=0.0)
+    return Bootstrapper(engine, name, relink=lambda: None, invitation=invitation, search_s=0.0, **options)
 
 
 @pytest.fixture
@@ -55,6 +55,38 @@ async def test_invitation_ends_when_the_node_joins_a_mesh_or_the_inviter_is_decl
 
     assert not (tmp_path / "b.inviter").exists()
     assert not bootstrapper.status.is_new
+
+
+async def test_new_node_does_not_bootstrap_when_the_member_that_it_has_met_stalls() -> None:
+    bootstrapper = bootstrapper_of(Mesh("b"), "b")
+    bootstrapper.meets("a", BootstrapStatus().capabilities())
+    bootstrapper.parted("a")
+
+    bootstrapper.begin(list)
+    assert bootstrapper.status.is_new
+    assert ["a"] == bootstrapper.awaited
+
+    bootstrapper.go_on_without("a")
+    bootstrapper.begin(list)
+    assert not bootstrapper.status.is_new
+
+
+async def test_empty_node_that_needs_peers_lacks_the_state_until_it_has_caught_up_with_a_member() -> None:
+    mesh = Mesh("abc")
+    mesh["a"].replica.bootstrap.create_mesh(wall_ms=mesh.wall_ms)
+    bootstrapper = bootstrapper_of(mesh, "b", needs_peers=True)
+    bootstrapper.meets("c", NEW.capabilities())
+    mesh.connect("b", "c")
+    mesh.drain()
+    bootstrapper.meets("a", mesh["a"].replica.bootstrap.status().capabilities())
+    assert bootstrapper.lacks_state
+
+    mesh.connect("a", "b")
+    mesh.settle()
+    assert not bootstrapper.lacks_state
+
+    mesh.restart("b")
+    assert not bootstrapper_of(mesh, "b", needs_peers=True).lacks_state
 
 
 async def test_single_node_mesh_yields_before_it_accepts_a_link() -> None:
