@@ -81,6 +81,13 @@ class Access(NamedTuple):
         """Returns `token` or `namespace`. The token is read for each use, because the kubelet rotates it."""
         return (self.account / name).read_text().strip()
 
+    def tls(self) -> ssl.SSLContext:
+        """Returns a context that verifies the API server's chain and name, as kubectl does."""
+        context = ssl.create_default_context(cafile=self.account / "ca.crt")
+        # From Python 3.13 the default rejects a CA without a key usage extension, which many clusters have.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return context
+
 
 class Api:
     """Requests by kind, namespace and name. The namespace is empty for cluster-wide kinds. All raise `ApiError`."""
@@ -88,7 +95,7 @@ class Api:
     def __init__(self, session: aiohttp.ClientSession, access: Access) -> None:
         self._session = session
         self._access = access
-        self._tls = ssl.create_default_context(cafile=access.account / "ca.crt")
+        self._tls = access.tls()
 
     async def get(self, kind: str, namespace: str, name: str) -> Json | None:
         """Returns an object, or None if it does not exist."""
@@ -99,9 +106,10 @@ class Api:
                 return None
             raise
 
-    async def list(self, kind: str, namespace: str = "", selector: str = "") -> list[Json]:
-        """Returns the objects of a kind that match a label selector."""
-        found = await self._request("GET", _path(kind, namespace), params={"labelSelector": selector})
+    async def list(self, kind: str, namespace: str = "", selector: str = "", *, fields: str = "") -> list[Json]:
+        """Returns the objects of a kind that match a label selector and a field selector."""
+        params = {"labelSelector": selector, "fieldSelector": fields}
+        found = await self._request("GET", _path(kind, namespace), params=params)
         return [{"kind": kind, **item} for item in found["items"]]
 
     async def create(self, body: Json, *, is_dry_run: bool = False) -> Json:
@@ -114,17 +122,19 @@ class Api:
         params = {**_writing(is_dry_run), "force": "true"}
         return await self._request("PATCH", _path_of(body), body, "application/apply-patch+yaml", params)
 
-    async def patch(self, target: Json, change: Json, *, subresource: str = "") -> Json:
+    async def patch(self, target: Json, change: Json, *, subresource: str = "", is_dry_run: bool = False) -> Json:
         """Merges a change into an object, or into one of its subresources."""
         path = _path_of(target) + (f"/{subresource}" if subresource else "")
-        return await self._request(
-            "PATCH", path, change, "application/merge-patch+json", {"fieldManager": names.MANAGER}
-        )
+        params = _writing(is_dry_run) if is_dry_run else {"fieldManager": names.MANAGER}
+        return await self._request("PATCH", path, change, "application/merge-patch+json", params)
 
-    async def delete(self, target: Json) -> None:
+    async def delete(self, target: Json, *, keeps_dependents: bool = False) -> None:
         """Deletes this object by its uid, so never a newer object of the same name. Does nothing if it is gone."""
+        options: Json = {"preconditions": {"uid": target["metadata"]["uid"]}}
+        if keeps_dependents:
+            options["propagationPolicy"] = "Orphan"
         try:
-            await self._request("DELETE", _path_of(target), {"preconditions": {"uid": target["metadata"]["uid"]}})
+            await self._request("DELETE", _path_of(target), options)
         except ApiError as error:
             if error.status not in (404, 409):
                 raise

@@ -13,7 +13,7 @@ import json
 import secrets
 from collections.abc import Mapping
 from dataclasses import asdict
-from typing import Final
+from typing import Final, NamedTuple
 
 from crdtmesh.controller import names
 from crdtmesh.controller.fields import MISSING_SECRET, Rejected
@@ -46,6 +46,14 @@ _DATABASE_ENTRIES: Final = (
     ("username", "PROXY_DATABASE_USERNAME", True),
     ("password", "PROXY_DATABASE_SECRET", True),
 )
+
+
+class Keys(NamedTuple):
+    """The entries of a system's Secrets for the authority, for clients and for Prometheus."""
+
+    authority: Files
+    client: Files
+    metrics: Files
 
 
 def authority_files(system: str, existing: Files, *, now: dt.datetime) -> dict[str, bytes]:
@@ -85,20 +93,22 @@ def client_files(authority: Files, existing: Files) -> dict[str, bytes]:
 
 
 def identity_files(
-    system: str, host: str, pods: int, authority: Files, client: Files, existing: Files, *, now: dt.datetime
+    system: str, host: str, pods: int, system_keys: Keys, existing: Files, *, now: dt.datetime
 ) -> dict[str, bytes]:
     """Returns the identity folder of a host's nodes. It never contains the authority's key.
 
     Args:
         pods: how many ordinals need a certificate. Spare ones are issued, because a kubelet may cache the Secret.
     """
+    authority = system_keys.authority
     signer = Authority.load(authority[AUTHORITY], authority[_AUTHORITY_KEY])
     expires_s = int(expiry(signer.certificate).timestamp())
     entries = [
         tokens.TokenEntry(name=name, role=role, hash=tokens.hash_of(token_of(token)), expires_s=expires_s)
         for name, role, token in (
             (CONTROLLER_NAME, "operator", authority[CONTROLLER_TOKEN]),
-            ("client", "client", client["token"]),
+            ("client", "client", system_keys.client["token"]),
+            ("metrics", "reader", system_keys.metrics["token"]),
         )
     ]
     found = {key: authority[key] for key in _SHARED}

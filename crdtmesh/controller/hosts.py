@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import datetime as dt
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from crdtmesh.controller import credentials, managed, names, objects
+from crdtmesh.controller import claims, credentials, managed, names, objects
 from crdtmesh.controller.api import Api, ApiError
+from crdtmesh.controller.credentials import Keys
 from crdtmesh.controller.fields import MISSING_CONFIG_MAP, MISSING_SECRET, Rejected
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.observation import is_deleted
 from crdtmesh.controller.resources import REPLICAS_MAX, ActorHost, annotated_system, read_host
 from crdtmesh.controller.scaling import HostSize
-from crdtmesh.controller.shared import Keys
 
 
 def system_of(resource: Json) -> str:
@@ -27,6 +27,7 @@ class Host:
     Attributes:
         resource: None if only its StatefulSet or its voters' volumes are left.
         scale: the object that its autoscaler changes, if there is one.
+        claims: its PersistentVolumeClaims, by pod.
         spec: None if the resource is absent, deleted or rejected.
         rejection: why its pods are left alone.
     """
@@ -36,6 +37,8 @@ class Host:
     resource: Json | None = None
     stateful_set: Json | None = None
     scale: Json | None = None
+    claims: dict[str, Json] = field(default_factory=dict)
+    has_pods: bool = False
     spec: ActorHost | None = None
     rejection: Rejected | None = None
 
@@ -73,7 +76,7 @@ class HostWriter:
             spec = await self._autoscaled(host, host.resource)
             _check_system(spec, host.system, replicas_max)
             await self._check_references(spec)
-            await self._check_objects(spec, host.size.current)
+            await self._check_objects(spec, host)
         except Rejected as rejection:
             host.rejection = rejection
         else:
@@ -81,7 +84,7 @@ class HostWriter:
 
     async def write(self, host: Host, replicas: int, keys: Keys, *, now: dt.datetime) -> None:
         """Renews a host's certificates, and writes its objects with this number of pods unless it was rejected."""
-        if host.stateful_set is None and host.spec is None and (host.is_wanted or not replicas):
+        if host.stateful_set is None and host.spec is None and (host.is_wanted or not (replicas or host.has_pods)):
             return
         await self._write_identity(host, replicas, keys, now)
         if host.spec is not None:
@@ -95,7 +98,7 @@ class HostWriter:
             else:
                 for kind in ("HorizontalPodAutoscaler", names.SCALE_KIND):
                     await managed.remove(self._api, kind, host.system, host.name)
-            host.stateful_set = await managed.write(self._api, stateful_set, await self._live(stateful_set, host))
+            await self._write_stateful_set(host, stateful_set, host.spec.storage_size)
         elif host.stateful_set is None:
             # The host is gone, but its volumes hold voters. Run their nodes without an application until replaced.
             bare = ActorHost(name=host.name, system=host.system, container={}, is_embedded=True)
@@ -114,8 +117,14 @@ class HostWriter:
         resource.update(await self._api.patch(resource, {"spec": {"replicas": replicas}}))
         return read_host(resource)
 
-    async def _live(self, wanted: Json, host: Host) -> Json | None:
-        return host.stateful_set or await managed.read_like(self._api, wanted)
+    async def _write_stateful_set(self, host: Host, wanted: Json, storage_size: str) -> None:
+        live = host.stateful_set or await managed.read_like(self._api, wanted)
+        if live is not None and claims.has_changed(wanted, live):
+            await claims.grow(self._api, host.claims.values(), storage_size)
+            await self._api.delete(live, keeps_dependents=True)
+            host.stateful_set = None  # a later pass creates it again, and it adopts the running pods
+        else:
+            host.stateful_set = await managed.write(self._api, wanted, live)
 
     def _objects(self, spec: ActorHost, replicas: int) -> list[Json]:
         return objects.host_objects(spec, replicas, node_image=self._node_image, store=self._store)
@@ -125,7 +134,7 @@ class HostWriter:
         if host.spec is not None and host.spec.autoscaler is not None:
             replicas = max(replicas, host.spec.autoscaler.most)
         live = await managed.read(self._api, "Secret", host.system, name)
-        files = credentials.identity_files(host.system, host.name, replicas, *keys, objects.files_in(live), now=now)
+        files = credentials.identity_files(host.system, host.name, replicas, keys, objects.files_in(live), now=now)
         await managed.write(self._api, objects.secret(name, host.system, files, host.name), live)
 
     async def _check_references(self, spec: ActorHost) -> None:
@@ -134,22 +143,24 @@ class HostWriter:
                 reason = MISSING_SECRET if kind == "Secret" else MISSING_CONFIG_MAP
                 raise Rejected(f"{path}: no {kind} {name} in the namespace {spec.system}", reason)
 
-    async def _check_objects(self, spec: ActorHost, replicas: int) -> None:
+    async def _check_objects(self, spec: ActorHost, host: Host) -> None:
         """Validates every object that would change with a dry run on the API server."""
         await managed.read(self._api, "Secret", spec.system, names.identity_secret(spec.name))
-        for wanted in self._objects(spec, replicas):
+        for wanted in self._objects(spec, host.size.current):
             live = await managed.read_like(self._api, wanted)
             if managed.is_current(wanted, live):
                 continue
             try:
                 if wanted["kind"] == "StatefulSet":
                     await self._check_pod(wanted)
+                    if live is not None and claims.has_changed(wanted, live):
+                        await claims.grow(self._api, host.claims.values(), spec.storage_size, is_dry_run=True)
+                        # The dry run is an update, which can check everything except the new claim template.
+                        wanted["spec"]["volumeClaimTemplates"] = live["spec"]["volumeClaimTemplates"]
                 await managed.write(self._api, wanted, live, is_dry_run=True)
             except ApiError as error:
                 if not error.is_refusal:
                     raise
-                if "updates to statefulset spec" in str(error):
-                    raise Rejected("spec.storage cannot change; resize the PersistentVolumeClaims instead") from None
                 raise Rejected(f"the API server refuses the host's {wanted['kind']}: {error}") from None
 
     async def _check_pod(self, stateful_set: Json) -> None:

@@ -24,6 +24,7 @@ NODE_CONTAINER: Final = "sidecar"
 APPLICATION_CONTAINER: Final = "actorhost"
 VOLUME_PREFIX: Final = "crdtmesh-"
 DATA_VOLUME: Final = f"{VOLUME_PREFIX}data"
+PROTOS_PATH: Final = "/shared/protos"
 
 GOSSIP_PORT: Final = 7946
 LINK_PORT: Final = 7947
@@ -81,6 +82,11 @@ def authority_secret(system: str) -> str:
 def client_secret(system: str) -> str:
     """Returns the name of the Secret with the credentials of clients outside the system's pods."""
     return f"{system}-client"
+
+
+def metrics_secret(system: str) -> str:
+    """Returns the name of the Secret with the credentials of Prometheus, which have the role `reader`."""
+    return f"{system}-metrics-token"
 
 
 def store_secret(system: str) -> str:

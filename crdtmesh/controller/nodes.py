@@ -75,6 +75,8 @@ async def report_of(pod: Json, authority: Files) -> NodeReport:
         is_ready=status.state == "ready",
         uptime_s=status.uptime_s,
         hosts=status.hosts,
+        has_majority=not majority.is_lost,
+        warnings=tuple(status.warnings),
     )
 
 

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import datetime as dt
-from typing import Final
 
 from crdtmesh.controller import names
 from crdtmesh.controller.names import Json
 from crdtmesh.controller.scaling import NodeReport, Pod
-
-_STARTING: Final = ("ContainerCreating", "PodInitializing")
 
 
 def time_in(text: str) -> dt.datetime:
@@ -38,7 +35,7 @@ def node_status(pod: Json) -> Json:
 
 def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *, now: dt.datetime) -> Pod:
     """Converts a Kubernetes pod to the `Pod` that scaling decisions use."""
-    metadata, ready = pod["metadata"], _condition(pod, "Ready")
+    metadata, ready = pod["metadata"], condition_of(pod, "Ready")
     is_ready = ready.get("status") == "True"
     since = time_in(ready.get("lastTransitionTime") or metadata["creationTimestamp"])
     is_outdated = False
@@ -47,7 +44,7 @@ def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *
     return Pod(
         name=metadata["name"],
         is_ready=is_ready,
-        is_node_ready=bool(node_status(pod).get("ready")),
+        is_node_ready=bool(node_status(pod).get("ready")) and (is_ready or not _are_containers_ready(pod)),
         is_terminating=is_deleted(pod),
         is_outdated=is_outdated,
         steady_s=(now - since).total_seconds(),
@@ -55,18 +52,16 @@ def pod_state(pod: Json, stateful_set: Json | None, report: NodeReport | None, *
     )
 
 
-def pod_problem(pod: Json) -> str:
-    """Returns why a pod cannot start, or an empty string if it runs or is merely starting."""
-    name, status, scheduled = pod["metadata"]["name"], pod.get("status", {}), _condition(pod, "PodScheduled")
-    # A new pod is unschedulable for a moment while its volume is provisioned.
-    if scheduled.get("status") == "False" and "unbound immediate" not in scheduled.get("message", ""):
-        return f"pod {name} cannot be scheduled: {scheduled.get('message', '')}"
-    for container in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())):
-        reason = container.get("state", {}).get("waiting", {}).get("reason")
-        if reason and reason not in _STARTING:
-            return f"container {container['name']} of pod {name} (image {container.get('image')}): {reason}"
-    return ""
+def _are_containers_ready(pod: Json) -> bool:
+    """Returns whether all containers are reported as ready.
+
+    If the pod is nevertheless not ready, the report is stale: its machine has failed, and no kubelet updates it.
+    """
+    status = pod.get("status", {})
+    containers = (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
+    return all(container.get("ready") for container in containers)
 
 
-def _condition(pod: Json, kind: str) -> Json:
+def condition_of(pod: Json, kind: str) -> Json:
+    """Returns a condition of a pod, which is empty if the pod does not have it."""
     return next((each for each in pod.get("status", {}).get("conditions", ()) if each["type"] == kind), {})

@@ -24,6 +24,7 @@ GRACE_PERIOD_S: Final = 300
 NODE_COMMAND: Final = ("tini", "--", "crdtmesh", "controller", "node")
 
 _IDENTITY_VOLUME: Final = f"{names.VOLUME_PREFIX}identity"
+_SPAWN_SHARED_FOLDER: Final = str(PurePosixPath(names.PROTOS_PATH).parent)
 _RESTRICTED: Final = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 _NODE_RESOURCES: Final = {"requests": {"cpu": "100m", "memory": "128Mi"}}
 # An autoscaler computes utilization only if every container has a request.
@@ -40,7 +41,7 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str) -> Json:
         store_hash: changes with the store settings, so that the pods are replaced when these change.
 
     Raises:
-        Rejected: the resource sets a variable of the node that the controller must control.
+        Rejected: the resource sets a label, or a variable of the node, that the controller must control.
     """
     shared = _shared_mounts(host)
     node = _node(host, host.node_image or node_image, shared)
@@ -61,18 +62,12 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str) -> Json:
         "whenUnsatisfiable": "ScheduleAnyway",
         "labelSelector": {"matchLabels": names.labels(host.system)},
     }
+    # A service account that the host names decides itself whether its token is mounted.
+    own_account = {"serviceAccountName": names.service_account(host.system), "automountServiceAccountToken": False}
     return {
-        "metadata": {
-            # `app` and `actor-system` are the labels of Spawn's pods, which users' own selectors may name.
-            "labels": {**names.labels(host.system, host.name), "app": host.name, "actor-system": host.system},
-            "annotations": {
-                f"{names.GROUP}/store-hash": store_hash,
-                "kubectl.kubernetes.io/default-container": names.APPLICATION_CONTAINER,
-            },
-        },
+        "metadata": _metadata(host, store_hash),
         "spec": {
-            "serviceAccountName": names.service_account(host.system),
-            "automountServiceAccountToken": False,
+            **({} if "serviceAccountName" in host.pod else own_account),
             "enableServiceLinks": False,
             "terminationGracePeriodSeconds": GRACE_PERIOD_S,
             "securityContext": {
@@ -81,11 +76,27 @@ def pod_template(host: ActorHost, *, node_image: str, store_hash: str) -> Json:
                 "fsGroup": USER_ID,
                 "fsGroupChangePolicy": "OnRootMismatch",
                 "seccompProfile": {"type": "RuntimeDefault"},
+                **host.pod_security,
             },
             "topologySpreadConstraints": [spread],
             **host.pod,
             **containers,
             "volumes": volumes,
+        },
+    }
+
+
+def _metadata(host: ActorHost, store_hash: str) -> Json:
+    selectors = names.labels(host.system, host.name)
+    if taken := sorted(selectors.keys() & host.pod_labels.keys()):
+        raise Rejected(f"spec.pod.labels: the label {taken[0]} is set by the controller")
+    return {
+        # `app` and `actor-system` are the labels of Spawn's pods, which users' own selectors may name.
+        "labels": {**selectors, "app": host.name, "actor-system": host.system, **host.pod_labels},
+        "annotations": {
+            "kubectl.kubernetes.io/default-container": names.APPLICATION_CONTAINER,
+            **host.pod_annotations,
+            f"{names.GROUP}/store-hash": store_hash,
         },
     }
 
@@ -98,6 +109,9 @@ def _shared_mounts(host: ActorHost) -> list[Json]:
         if path:
             folder = str(PurePosixPath(path).parent)
             given = [mount for mount in own if mount["mountPath"].rstrip("/") in (path, folder)]
+            # A volume hides what the image has at its path. Only Spawn's own folder is shared as a whole.
+            if purpose == "protos" and folder != _SPAWN_SHARED_FOLDER:
+                folder = path
             for mount in given or [{"name": f"{names.VOLUME_PREFIX}{purpose}", "mountPath": folder}]:
                 found.setdefault(mount["mountPath"], mount)
     return list(found.values())

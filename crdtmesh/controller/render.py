@@ -48,6 +48,20 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no types
         name = tag.removeprefix(_TAG)
         return f"{_TAG}str" if name in ("timestamp", "value") or (name in ("int", "float") and ":" in value) else tag
 
+    def compose_mapping_node(self, anchor: str | None) -> yaml.MappingNode:
+        # Checked before merges (`<<`) are expanded, because a mapping may override the keys that it merges.
+        node = super().compose_mapping_node(anchor)
+        seen = set()
+        for key, _ in node.value:
+            if isinstance(key, yaml.ScalarNode) and key.tag != f"{_TAG}merge":
+                if key.value in seen:
+                    raise Rejected(
+                        f"line {key.start_mark.line + 1}: the key {key.value!r:.64} appears twice; "
+                        "remove one, or separate two resources by a line with ---"
+                    )
+                seen.add(key.value)
+        return node
+
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> object:
         for key, entries in node.value if isinstance(node, yaml.MappingNode) else ():
             if key.value == "stringData" and isinstance(entries, yaml.MappingNode):
@@ -102,9 +116,18 @@ def read_documents(data: bytes) -> list[Json]:
 
 def _parsed(text: str) -> list[object]:
     try:
-        return [json.loads(text)]  # JSON may be indented with tabs, which YAML forbids
+        return [json.loads(text, object_pairs_hook=_json_object)]  # JSON may have tabs, which YAML forbids
     except json.JSONDecodeError:
         return list(yaml.load_all(text, _Loader))
+
+
+def _json_object(pairs: list[tuple[str, object]]) -> Json:
+    found: Json = {}
+    for key, value in pairs:
+        if key in found:
+            raise Rejected(f"the key {key!r:.64} appears twice in one object")
+        found[key] = value
+    return found
 
 
 def as_yaml(found: Sequence[Json]) -> str:
@@ -188,16 +211,19 @@ def _secrets(
         folder / names.authority_secret(name), lambda old: credentials.authority_files(name, old, now=now)
     )
     client = _kept(folder / names.client_secret(name), lambda old: credentials.client_files(authority, old))
+    metrics = _kept(folder / names.metrics_secret(name), lambda old: credentials.client_files(authority, old))
+    keys = credentials.Keys(authority, client, metrics)
     store = _kept(
         folder / names.store_secret(name), lambda old: credentials.store_variables(system, given, old, has_data=True)
     )
     yield objects.secret(names.client_secret(name), name, client)
+    yield objects.secret(names.metrics_secret(name), name, metrics)
     yield objects.secret(names.store_secret(name), name, store)
     for host in hosts:
         pods = max(host.replicas, host.autoscaler.most if host.autoscaler else 0)
 
         def identity(old: Files, host: str = host.name, pods: int = pods) -> Files:
-            return credentials.identity_files(name, host, pods, authority, client, old, now=now)
+            return credentials.identity_files(name, host, pods, keys, old, now=now)
 
         secret = names.identity_secret(host.name)
         yield objects.secret(secret, name, _kept(folder / secret, identity), host.name)

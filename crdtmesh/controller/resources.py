@@ -39,8 +39,11 @@ _STORE_TYPES: Final = {
 
 _HOST_SPEC: Final = (
     *("host", "replicas", "autoscaler", "topology", "affinity", "volumes", "terminationGracePeriodSeconds"),
-    *("node", "storage"),
+    *("node", "pod", "storage"),
 )
+_POD: Final = ("labels", "annotations", "serviceAccountName", "securityContext")
+# An empty volume at one of these paths would hide the programs of the node or of a typical application.
+_PROGRAM_FOLDERS: Final = re.compile(r"/(app|bin|etc|lib|opt|opt/crdtmesh|usr|usr/(bin|lib|local))")
 _CONTAINER_SECTIONS: Final = ("resources", "securityContext", "readinessProbe", "livenessProbe", "startupProbe")
 _HOST: Final = (
     *("image", "imagePullPolicy", "command", "args", "ports", "env", "envFrom", "volumeMounts", *_CONTAINER_SECTIONS),
@@ -101,6 +104,7 @@ class ActorHost:
         node_image: empty for the controller's default.
         node: `env` and `resources` of the node's container.
         pod: fields of the pod's spec, such as `volumes` and `affinity`.
+        pod_labels, pod_annotations, pod_security: added to the pod's metadata and to its security context.
         socket_path: of the Unix socket that the application uses; empty for none.
         ignored: one message for each field that has no effect.
     """
@@ -114,13 +118,16 @@ class ActorHost:
     node_image: str = ""
     node: Json = field(default_factory=dict)
     pod: Json = field(default_factory=dict)
+    pod_labels: Json = field(default_factory=dict)
+    pod_annotations: Json = field(default_factory=dict)
+    pod_security: Json = field(default_factory=dict)
     storage_size: str = "1Gi"
     storage_class: str = ""
     http_port: int = names.HTTP_PORT
     application_port: int = names.APPLICATION_PORT
     log_level: str = "info"
     socket_path: str = ""
-    protos_path: str = "/shared/protos"
+    protos_path: str = names.PROTOS_PATH
     references: tuple[Reference, ...] = ()
     ignored: tuple[str, ...] = ()
 
@@ -195,6 +202,8 @@ def read_host(resource: Json) -> ActorHost:
             UNSUPPORTED,
         )
     storage = spec.section("storage", ("size", "storageClassName"))
+    pod = spec.section("pod", _POD)
+    security = pod.section("securityContext", ("runAsUser", "fsGroup"))
     http_port = _http_port(notes)
     autoscaler = _autoscaler(spec)
     replicas = spec.integer("replicas", 1, 0, REPLICAS_MAX)
@@ -212,13 +221,16 @@ def read_host(resource: Json) -> ActorHost:
         node_image="" if _SPAWN_PROXY_IMAGE.fullmatch(image) else image,
         node={"env": _variables(node), "resources": node.section("resources").values},
         pod=_pod(spec, host),
+        pod_labels=_strings(pod.section("labels")),
+        pod_annotations=_strings(pod.section("annotations")),
+        pod_security={key: security.integer(key, 0, 1, (1 << 31) - 1) for key in security.values},
         storage_size=storage.text("size", "1Gi"),
         storage_class=storage.text("storageClassName", ""),
         http_port=http_port,
         application_port=notes.integer("app-port", names.APPLICATION_PORT, 1, 65_535),
         log_level=_log_level(notes),
-        socket_path=_path(notes, "sidecar-uds-socket-path", SPAWN_SOCKET) if has_socket else "",
-        protos_path=_path(notes, "grpc-include-protos-path", "/shared/protos"),
+        socket_path=_path(notes, "sidecar-uds-socket-path", SPAWN_SOCKET, is_file=True) if has_socket else "",
+        protos_path=_path(notes, "grpc-include-protos-path", names.PROTOS_PATH),
         references=_checked_references(spec, host, node, system),
         ignored=tuple(_ignored(notes, host)),
     )
@@ -256,15 +268,22 @@ def _log_level(notes: Fields) -> str:
     return level
 
 
-def _path(notes: Fields, key: str, default: str) -> str:
-    """Returns a path whose parent folder becomes a volume that the pod's containers share."""
+def _path(notes: Fields, key: str, default: str, *, is_file: bool = False) -> str:
+    """Returns the path of a folder that becomes a volume of the pod's containers, or of a file in such a folder."""
     path = notes.text(key, default).rstrip("/")
     if not _PATH.fullmatch(path) or len(path) > 100 or PurePosixPath(path).parts[1] in ("data", "identity"):
         raise Rejected(
             f"{notes.path}/{key}: expected an absolute path such as {default}, outside /data and /identity, "
             f"got {path!r:.64}"
         )
+    folder = str(PurePosixPath(path).parent) if is_file else path
+    if _PROGRAM_FOLDERS.fullmatch(folder):
+        raise Rejected(f"{notes.path}/{key}: a volume at {folder} would hide the image's files; use another folder")
     return path
+
+
+def _strings(fields: Fields) -> dict[str, str]:
+    return {key: fields.text(key, "") for key in fields.values}
 
 
 def _autoscaler(spec: Fields) -> Autoscaler | None:
@@ -329,6 +348,7 @@ def _pod(spec: Fields, host: Fields) -> Json:
         "nodeSelector": topology.section("nodeSelector").values,
         "tolerations": [item.values for item in topology.sections("tolerations")],
         "affinity": topology.section("affinity").values or spec.section("affinity").values,
+        "serviceAccountName": spec.section("pod").text("serviceAccountName", ""),
         "imagePullSecrets": [{"name": pull_secret}] if pull_secret else [],
         "terminationGracePeriodSeconds": spec.integer("terminationGracePeriodSeconds", 0, 10, 86_400),
     }

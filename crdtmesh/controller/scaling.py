@@ -75,6 +75,7 @@ class NodeReport:
         voters, missing: the voter list, and the voters that this node cannot reach.
         votes, expected_nodes: the settings that it started with.
         hosts: number of connected actor hosts.
+        has_majority: whether it reaches a majority of voters that can confirm writes.
     """
 
     voters: frozenset[str]
@@ -84,6 +85,8 @@ class NodeReport:
     is_ready: bool = True
     uptime_s: float
     hosts: int
+    has_majority: bool = True
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -174,6 +177,7 @@ def decide(hosts: Sequence[HostSize], pods: Sequence[Pod], volumes: Collection[s
     held = {*plan.voters, plan.retiring, *(mesh.listed & possible)}
     if not any(mesh.report(name) for name in mesh.listed):  # no voter could take over the state of a stopping pod
         held |= {pod.name for pod in pods if pod.node is not None and not pod.is_terminating}
+    held |= {pod.name for pod in pods if mesh.is_isolated(pod.name)}  # it could not hand its writes over
     replicas = _covering({host.name: host.wanted for host in hosts}, held)
     return Decision(plan, replicas, step, mesh.listed, _waiting(plan, target, mesh))
 
@@ -201,6 +205,11 @@ class _Mesh:
             return False
         # An application that crashes at its start is ready for a moment after each restart.
         return self.pods[name].steady_s >= (SETTLE_S if report.hosts else REGISTRATION_S)
+
+    def is_isolated(self, name: str) -> bool:
+        """Returns True if a pod's node runs, but reaches none of the system's voters."""
+        report = self.report(name)
+        return report is not None and not (report.voters - report.missing) & self.listed
 
     def can_spare(self, spared: str) -> bool:
         """Returns True if all other voters run, reach each other, and have the same voter list."""
@@ -333,4 +342,6 @@ def _waiting(plan: VoterPlan, target: Sequence[str], mesh: _Mesh) -> str:
         return f"waiting for {', '.join(leaving)} to leave the voters"
     if apart := sorted({name for voter in target if (report := mesh.report(voter)) for name in report.missing}):
         return f"the voters {', '.join(apart)} are unreachable from other voters"
+    if isolated := sorted(filter(mesh.is_isolated, mesh.pods)):
+        return f"waiting for {', '.join(isolated)} to reach a voter"
     return ""

@@ -176,8 +176,11 @@ def _settings() -> kopf.OperatorSettings:
 def _registry(controller: Controller, access: Access) -> kopf.OperatorRegistry:
     registry = kopf.OperatorRegistry()
 
-    async def login(**_: Any) -> kopf.ConnectionInfo:
-        return kopf.ConnectionInfo(server=access.server, ca_path=access.account / "ca.crt", token=access.read("token"))
+    async def login(**_: Any) -> kopf.AiohttpSession:
+        connector = aiohttp.TCPConnector(ssl=access.tls())
+        headers = {"Authorization": f"Bearer {access.read('token')}"}
+        session = aiohttp.ClientSession(connector=connector, headers=headers)  # kopf closes it
+        return kopf.AiohttpSession(server=access.server, aiohttp_session=session)
 
     async def changed(*, resource: kopf.Resource, event: kopf.RawEvent, **_: Any) -> None:
         controller.changed(resource.plural, event["object"], is_deleted=event["type"] == "DELETED")

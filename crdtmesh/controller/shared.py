@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import datetime as dt
-from typing import Final, NamedTuple
+from typing import Final
 
 from crdtmesh.controller import credentials, managed, names, objects
 from crdtmesh.controller.api import Api
-from crdtmesh.controller.credentials import Files
+from crdtmesh.controller.credentials import Files, Keys
 from crdtmesh.controller.fields import CONFLICT, MISSING_SECRET, Rejected
 from crdtmesh.controller.observation import is_deleted
 from crdtmesh.controller.resources import ActorSystem
@@ -16,28 +16,29 @@ from crdtmesh.controller.resources import ActorSystem
 SPAWN_NAMESPACE: Final = "eigr-functions"
 
 
-class Keys(NamedTuple):
-    """The entries of a system's authority Secret and of its client Secret."""
-
-    authority: Files
-    client: Files
-
-
-async def ensure_namespace(api: Api, system: str) -> None:
+async def ensure_namespace(api: Api, system: str, *, has_data: bool) -> None:
     """Creates the namespace unless it exists.
 
     Raises:
-        Rejected: it is being deleted.
+        Rejected: it is being deleted, or the system is new and the namespace has no label that admits it.
     """
     found = await api.get("Namespace", "", system)
     if found is None:
         await api.create(objects.namespace(system))
     elif is_deleted(found):
         raise Rejected(f"the namespace {system} is being deleted", CONFLICT)
+    elif found["metadata"].get("labels", {}).get(names.SYSTEM_LABEL) != system and not has_data:
+        is_new = await managed.read(api, "Secret", system, names.authority_secret(system)) is None
+        if is_new:
+            raise Rejected(
+                f"the namespace {system} already exists, and the system's pods could read its Secrets; to allow that, "
+                f"run kubectl label namespace {system} {names.SYSTEM_LABEL}={system}",
+                CONFLICT,
+            )
 
 
 async def ensure_keys(api: Api, system: str, *, has_data: bool, now: dt.datetime) -> Keys:
-    """Creates or renews the authority and the client's token.
+    """Creates or renews the authority and the tokens.
 
     Raises:
         Rejected: the authority is damaged, or it is missing although nodes have run with it.
@@ -48,10 +49,16 @@ async def ensure_keys(api: Api, system: str, *, has_data: bool, now: dt.datetime
         raise _lost(system, name)
     authority = credentials.authority_files(system, objects.files_in(live), now=now)
     await managed.write(api, objects.secret(name, system, authority), live)
-    live = await managed.read(api, "Secret", system, names.client_secret(system))
-    client = credentials.client_files(authority, objects.files_in(live))
-    await managed.write(api, objects.secret(names.client_secret(system), system, client), live)
-    return Keys(authority, client)
+    client = await _ensure_token(api, system, names.client_secret(system), authority)
+    metrics = await _ensure_token(api, system, names.metrics_secret(system), authority)
+    return Keys(authority, client, metrics)
+
+
+async def _ensure_token(api: Api, system: str, name: str, authority: Files) -> Files:
+    live = await managed.read(api, "Secret", system, name)
+    files = credentials.client_files(authority, objects.files_in(live))
+    await managed.write(api, objects.secret(name, system, files), live)
+    return files
 
 
 async def ensure_store(api: Api, system: ActorSystem, *, has_data: bool) -> str:
@@ -74,7 +81,8 @@ async def remove(api: Api, system: str) -> None:
     """Deletes a system's shared objects. The namespace, keys and voter plan stay, so its volumes can be used again."""
     for each in objects.system_objects(system):
         await managed.remove(api, each["kind"], system, each["metadata"]["name"])
-    await managed.remove(api, "Secret", system, names.client_secret(system))
+    for name in (names.client_secret(system), names.metrics_secret(system)):
+        await managed.remove(api, "Secret", system, name)
 
 
 async def _credentials(api: Api, system: ActorSystem) -> Files:

@@ -8,12 +8,26 @@ and the removal of finalizers last.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime as dt
 from typing import Final
 
-from crdtmesh.controller import conditions, hosts, managed, names, nodes, objects, observation, scaling, shared
+from crdtmesh.controller import (
+    claims,
+    conditions,
+    diagnosis,
+    hosts,
+    managed,
+    names,
+    nodes,
+    objects,
+    observation,
+    scaling,
+    shared,
+)
 from crdtmesh.controller.api import Api, ApiError
 from crdtmesh.controller.conditions import DELETING, Condition, conditions_of, ready
+from crdtmesh.controller.credentials import Keys
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.controller.hosts import Host, HostWriter
 from crdtmesh.controller.names import Json
@@ -44,6 +58,7 @@ class SystemPass:
         self._hosts: dict[str, Host] = {}
         self._pods: dict[str, Json] = {}
         self._states: list[Pod] = []
+        self._warnings: list[Json] = []
         self._errors: dict[str, str] = {}
         self._ignored: tuple[str, ...] = ()
         self._rejection: Rejected | None = None
@@ -90,6 +105,9 @@ class SystemPass:
         for each in await self._api.list("StatefulSet", self._name, selector):
             self._host(each["metadata"]["name"]).stateful_set = each
         self._pods = {each["metadata"]["name"]: each for each in await self._api.list("Pod", self._name, selector)}
+        with_pods = {names.split_pod_name(pod)[0] for pod in self._pods}
+        for host in self._hosts.values():
+            host.has_pods = host.name in with_pods
 
     def _host(self, name: str) -> Host:
         return self._hosts.setdefault(name, Host(name, self._name))
@@ -114,8 +132,8 @@ class SystemPass:
             return True
         if self._system is not None and is_wanted:
             await managed.set_finalizer(api, self._system, is_set=True)
-        await shared.ensure_namespace(api, name)
-        volumes = await self._volumes()
+        volumes = await self._read_claims()
+        await shared.ensure_namespace(api, name, has_data=bool(volumes))
         keys = await shared.ensure_keys(api, name, has_data=bool(volumes), now=self._now)
         writer = await self._admit(has_data=bool(volumes))
 
@@ -133,17 +151,20 @@ class SystemPass:
         return await self._report(decision)
 
     async def _remove_finished_hosts(self) -> None:
-        with_pods = {names.split_pod_name(pod)[0] for pod in self._pods}
         for host in list(self._hosts.values()):
-            if not host.is_wanted and not host.size.current and host.name not in with_pods:
+            if not host.is_wanted and not host.size.current and not host.has_pods:
                 await hosts.remove(self._api, host)
                 del self._hosts[host.name]
 
-    async def _volumes(self) -> set[str]:
-        """Returns the names of the pods that have a bound volume."""
-        claims = await self._api.list("PersistentVolumeClaim", self._name, names.selector(self._name))
-        bound = (each for each in claims if each.get("spec", {}).get("volumeName"))
-        return {each["metadata"]["name"].removeprefix(f"{names.DATA_VOLUME}-") for each in bound}
+    async def _read_claims(self) -> set[str]:
+        """Gives each host its claims, and returns the names of the pods that have a bound volume."""
+        found = await self._api.list("PersistentVolumeClaim", self._name, names.selector(self._name))
+        by_pod = {claims.pod_of(claim): claim for claim in found}
+        for pod, claim in by_pod.items():
+            host, _ = names.split_pod_name(pod)
+            if host in self._hosts:
+                self._hosts[host].claims[pod] = claim
+        return {pod for pod, claim in by_pod.items() if claims.is_bound(claim)}
 
     async def _admit(self, *, has_data: bool) -> HostWriter:
         """Checks the system and its hosts, and writes the shared objects. A rejected system rejects each host."""
@@ -177,7 +198,7 @@ class SystemPass:
     def _inherited(self, rejection: Rejected) -> Rejected:
         return Rejected(f"ActorSystem {self._name}: {rejection}", rejection.reason)
 
-    async def _observe(self, keys: shared.Keys) -> None:
+    async def _observe(self, keys: Keys) -> None:
         async def report_of(name: str, pod: Json) -> NodeReport | None:
             if "running" not in observation.node_status(pod).get("state", {}):
                 return None
@@ -195,10 +216,11 @@ class SystemPass:
 
     def _is_observed(self) -> bool:
         return all(
-            host.stateful_set is None or observation.is_observed(host.stateful_set) for host in self._hosts.values()
+            not host.has_pods if host.stateful_set is None else observation.is_observed(host.stateful_set)
+            for host in self._hosts.values()
         )
 
-    async def _take(self, step: Step, decision: Decision, keys: shared.Keys) -> None:
+    async def _take(self, step: Step, decision: Decision, keys: Keys) -> None:
         try:
             if step.action is Action.RESTART:
                 await self._api.delete(self._pods[step.pod])
@@ -217,7 +239,10 @@ class SystemPass:
     # --- status
 
     async def _report(self, decision: Decision) -> bool:
-        voting = ready(self._refusal, "RemovalRefused") if self._refusal else ready(decision.waiting)
+        if sum(pod.is_ready for pod in self._states) < sum(decision.replicas.values()):
+            with contextlib.suppress(ApiError):  # Events only add detail to the status
+                self._warnings = await self._api.list("Event", self._name, fields="type=Warning")
+        voting = self._voting(decision)
         results = [await self._report_host(host, decision, voting) for host in self._hosts.values()]
         if self._system is not None:
             if is_deleted(self._system):
@@ -231,6 +256,18 @@ class SystemPass:
                 voterNames=sorted(decision.voters),
             )
         return all(results) and voting.is_true and self._rejection is None and decision.step is None
+
+    def _voting(self, decision: Decision) -> Condition:
+        """Returns the system's condition `Ready`, which needs the planned voters and a working majority."""
+        if self._refusal:
+            return ready(self._refusal, "RemovalRefused")
+        voters = [pod.node for pod in self._states if pod.node is not None and pod.name in decision.voters]
+        if decision.waiting or all(voter.has_majority for voter in voters):
+            return ready(decision.waiting)
+        if min(voter.uptime_s for voter in voters) < diagnosis.SLOW_START_S:
+            return ready("waiting for a majority of the voters to catch up")
+        causes = sorted({warning for voter in voters for warning in voter.warnings})
+        return ready(f"too few voters can confirm writes: {'; '.join(causes)}", "NoMajority")
 
     async def _report_host(self, host: Host, decision: Decision, voting: Condition) -> bool:
         if host.resource is None:
@@ -252,15 +289,8 @@ class SystemPass:
     def _readiness(self, host: Host, pods: list[Pod], voting: Condition) -> Condition:
         if not host.is_wanted:
             return ready(voting.message or "waiting for the pods to end", DELETING)
-        for pod in pods:
-            if problem := observation.pod_problem(self._pods[pod.name]):
-                is_embedded = host.spec is not None and host.spec.is_embedded
-                hint = "; with embedded: true the image must be built FROM the crdtmesh image" * is_embedded
-                return ready(problem + hint, "PodFailing")
-            if pod.name in self._errors and pod.is_node_ready and not pod.is_terminating:
-                started = observation.node_status(self._pods[pod.name])["state"]["running"].get("startedAt")
-                if started and self._now - observation.time_in(started) > UNREACHABLE_AFTER:
-                    return ready(f"the controller cannot reach {self._errors[pod.name]}", "NodeUnreachable")
+        if blocker := self._blocker(host, pods):
+            return blocker
         if voting.is_problem:
             return voting
         wanted = host.size.wanted
@@ -274,6 +304,27 @@ class SystemPass:
         if voting.is_true and (len(pods) > wanted or host.size.current != wanted):
             return ready(f"waiting for the pods beyond {wanted} to end")
         return voting
+
+    def _blocker(self, host: Host, pods: list[Pod]) -> Condition | None:
+        """Returns the first problem that keeps one of a host's pods from serving, or None."""
+        stateful_set, warnings = host.stateful_set, self._warnings
+        if stateful_set is None:
+            return None
+        for pod in pods:
+            claim = host.claims.get(pod.name)
+            if claim and (problem := diagnosis.claim_problem(claim, claims.template_of(stateful_set), warnings)):
+                return ready(problem, "PodFailing")
+            if problem := diagnosis.pod_problem(self._pods[pod.name], pod, warnings):
+                if host.spec is not None and host.spec.is_embedded and pod.node is None:
+                    problem += "; with embedded: true the image must be built FROM the crdtmesh image"
+                return ready(problem, "PodFailing")
+            if pod.name in self._errors and pod.is_node_ready and not pod.is_terminating:
+                started = observation.node_status(self._pods[pod.name])["state"]["running"].get("startedAt")
+                if started and self._now - observation.time_in(started) > UNREACHABLE_AFTER:
+                    return ready(f"the controller cannot reach {self._errors[pod.name]}", "NodeUnreachable")
+        if len(pods) < host.size.current and (problem := diagnosis.latest_warning(stateful_set, warnings)):
+            return ready(f"the StatefulSet cannot create a pod: {problem}", "PodFailing")
+        return None
 
     async def _report_rejection(self, rejection: Rejected, *, has_objects: bool = True) -> None:
         """Reports a problem that stopped the pass. If all hosts are being deleted, it also stops their pods."""

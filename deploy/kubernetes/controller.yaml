@@ -108,9 +108,13 @@ spec:
                   type: object
                   description: env and resources of the node's container.
                   x-kubernetes-preserve-unknown-fields: true
+                pod:
+                  type: object
+                  description: labels, annotations, serviceAccountName, and runAsUser and fsGroup in securityContext.
+                  x-kubernetes-preserve-unknown-fields: true
                 storage:
                   type: object
-                  description: Each pod's volume. It cannot be changed later.
+                  description: Each pod's volume. A larger size also grows the existing volumes.
                   x-kubernetes-preserve-unknown-fields: true
                   properties:
                     size: {type: string, description: "Default: 1Gi."}
@@ -215,9 +219,9 @@ rules:
   - {apiGroups: [""], resources: [namespaces], verbs: [get, create]}
   - {apiGroups: [""], resources: [secrets, services, serviceaccounts], verbs: [get, create, patch, delete]}
   - {apiGroups: [""], resources: [configmaps], verbs: [get, create, patch]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [get, list, create, delete]} # create: for dry runs
-  - {apiGroups: [""], resources: [events], verbs: [create]}
+  - {apiGroups: [""], resources: [events], verbs: [list, create]}
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, create, patch, delete]}
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, create, patch, delete]}

@@ -237,7 +237,8 @@ async def check_renewal(bed: Bed, name: str) -> None:
     """Replaces a node's certificate with an old one. The controller renews it, and the running node loads it."""
     secret, key, now = f"{name}-node-identity", f"{name}-0.pem", dt.datetime.now(dt.UTC)
     authority, client = [await entries(bed.plane, SYSTEM, "secrets", f"{SYSTEM}-{n}") for n in ("authority", "client")]
-    old = credentials.identity_files(SYSTEM, name, 1, authority, client, {}, now=now - dt.timedelta(days=300))[key]
+    keys = credentials.Keys(authority, client, client)
+    old = credentials.identity_files(SYSTEM, name, 1, keys, {}, now=now - dt.timedelta(days=300))[key]
     first = (await entries(bed.plane, SYSTEM, "secrets", secret))[key]
     change = {"data": {key: base64.b64encode(old).decode()}}
     await bed.plane.request("PATCH", f"/api/v1/namespaces/{SYSTEM}/secrets/{secret}", change)

@@ -11,7 +11,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from crdtmesh.controller import credentials
-from crdtmesh.controller.credentials import STORAGE_KEY, authority_files, client_files, identity_files, store_variables
+from crdtmesh.controller.credentials import (
+    STORAGE_KEY,
+    Keys,
+    authority_files,
+    client_files,
+    identity_files,
+    store_variables,
+)
 from crdtmesh.controller.fields import Rejected
 from crdtmesh.controller.resources import ActorSystem
 from crdtmesh.identity.authority import expiry, node_behind
@@ -20,13 +27,16 @@ from crdtmesh.identity.tokens import hash_of
 NOW = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
 AUTHORITY = authority_files("shops", {}, now=NOW)
 CLIENT = client_files(AUTHORITY, {})
+METRICS = client_files(AUTHORITY, {})
 KEY = base64.b64encode(bytes(32))
 DATABASE = ActorSystem(name="shops", store="postgres", credentials="db")
 GIVEN = {"host": b"db\n", "port": b"5432\n", "username": b"shop", "password": b" p w\n", "encryptionKey": KEY + b"\n"}
 
 
 def identity(existing: dict, *, days: int = 0, pods: int = 3) -> dict[str, bytes]:
-    return identity_files("shops", "shop", pods, AUTHORITY, CLIENT, existing, now=NOW + dt.timedelta(days=days))
+    return identity_files(
+        "shops", "shop", pods, Keys(AUTHORITY, CLIENT, METRICS), existing, now=NOW + dt.timedelta(days=days)
+    )
 
 
 def name_in(bundle: bytes, authority: dict) -> str:

@@ -87,7 +87,7 @@ def test_secrets_are_the_same_at_each_run_and_never_include_the_authoritys_key(t
 
     assert first == second
     secrets = [each["metadata"]["name"] for each in json.loads(first)["items"] if each["kind"] == "Secret"]
-    assert ["spawn-system-client", "spawn-system-store", "shop-node-identity"] == secrets
+    assert ["spawn-system-client", "spawn-system-metrics-token", "spawn-system-store", "shop-node-identity"] == secrets
     assert "authority.key" not in first
 
 
