@@ -22,6 +22,15 @@ _ANCHOR_RANK: Final = SUM_MAX
 _ALIAS_RANK: Final = SUM_MAX - 1
 
 
+def has_aliases(rows: Collection[Sums]) -> bool:
+    """Returns whether a row has an alias besides its anchor, so that transfers or aliases may be left to merge."""
+    for _, _, _, transfers in rows:
+        for _, amount in transfers:
+            if amount == _ALIAS_RANK:
+                return True
+    return False
+
+
 def fold_rows(own: Sums, others: Collection[Sums], predecessors: frozenset[bytes]) -> tuple[Sums, set[bytes]]:
     """Returns a replica's row after folding, and the ids whose rows it includes.
 

@@ -48,7 +48,7 @@ from crdtmesh.crdts.core.dots import DOT_BITS, REPLICA_ID_BYTES, Dot
 from crdtmesh.crdts.core.operations import Operation
 from crdtmesh.crdts.core.stores import read_dot_fun
 from crdtmesh.crdts.core.values import PlainValue
-from crdtmesh.crdts.counters.bounded_folding import fold_rows
+from crdtmesh.crdts.counters.bounded_folding import fold_rows, has_aliases
 from crdtmesh.crdts.counters.bounded_rows import (
     RECEIVERS_MAX,
     SUM_MAX,
@@ -304,8 +304,10 @@ def _folded(store: BoundedStore, own: Sums, predecessors: Predecessors, *, is_ne
         snapshot = store.snapshot()
         if snapshot.folded_for is predecessors and not is_new:
             return own, []
-    elif not own[3] and not (predecessors.replicas and foldable(store, predecessors)):
-        return own, []
+    elif not is_new:
+        has_ended_rows = predecessors.replicas and foldable(store, predecessors)
+        if not has_ended_rows and not (own[3] and has_aliases(store.values())):
+            return own, []
     row, runs = fold_rows(own, [each for each in slots(store).values() if each[0] != own[0]], predecessors.ids)
     if snapshot is not None and row == own and not runs:
         snapshot.folded_for = predecessors
