@@ -253,7 +253,7 @@ def decode(body: Body, table: ReplicaTable, read: Callable[[Reader], T]) -> T:
 def read_on_trial(items: list[Scalar], table: ReplicaTable, read: Callable[[Reader], T]) -> T:
     """Decodes a body without adding its replica ids to `table`. The result shows only that the body is valid."""
     try:
-        return read_all(items, ReplicaTable(), read)
+        return read_all(items, ReplicaTable(table.capacity), read)
     except UnknownBase:  # copying the table is slower, and only a body that names a base needs it
         return read_all(items, table.scratch_copy(), read)
 

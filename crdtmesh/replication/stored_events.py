@@ -5,7 +5,7 @@ from typing import Final
 
 from crdtmesh.crdts.core.codec import Reader
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_CAPACITY_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CodecError
 from crdtmesh.replication import messages as wire
 from crdtmesh.replication.log.checkpoint import SHARD_KIND, STEP_KIND, ShardName
@@ -83,5 +83,5 @@ class StoredEvents:
 
     def _table(self, system: str) -> ReplicaTable:
         if system not in self._tables:
-            self._tables[system] = ReplicaTable()
+            self._tables[system] = ReplicaTable(REPLICA_CAPACITY_MAX)
         return self._tables[system]

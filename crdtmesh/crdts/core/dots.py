@@ -32,6 +32,9 @@ With 44 + 20 bits, every dot fits in the 64 bits that a base stores (`bases`). A
 every day reach the limit after 28 years.
 """
 
+_CAPACITY_DEFAULT: Final = (1 << 16) - 1
+"""Bounds the memory that untrusted input can take in a table, to about 8 MB. A mesh's systems use the maximum."""
+
 
 def pack_dot(replica: int, n: int) -> Dot:
     """The dot of the n-th mutation of a replica.
@@ -69,7 +72,7 @@ class ReplicaTable:
 
     __slots__ = ("_fresh", "_ids", "_numbers", "capacity", "names_bases", "resolve_base")
 
-    def __init__(self, capacity: int = REPLICA_CAPACITY_MAX) -> None:
+    def __init__(self, capacity: int = _CAPACITY_DEFAULT) -> None:
         if not 1 <= capacity <= REPLICA_CAPACITY_MAX:
             raise ValueError(f"capacity must be in 1 .. {REPLICA_CAPACITY_MAX}, got {capacity}")
         self.capacity: Final = capacity

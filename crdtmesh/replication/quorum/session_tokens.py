@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from crdtmesh.crdts.core.codec import Reader, Writer
 from crdtmesh.crdts.core.context import CausalContext
-from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, ReplicaTable
+from crdtmesh.crdts.core.dots import DOT_BITS, N_MAX, REPLICA_CAPACITY_MAX, ReplicaTable
 from crdtmesh.crdts.errors import CrdtError
 from crdtmesh.replication.errors import TokenInvalid
 from crdtmesh.replication.kernel import Kernel
@@ -156,7 +156,7 @@ class Tokens:
 
     def _read(self, token: bytes, ticket: Hashable) -> _Waiting:
         # A separate table keeps replica ids that a client invented out of the system's table.
-        table = ReplicaTable()
+        table = ReplicaTable(REPLICA_CAPACITY_MAX)
         try:
             reader = Reader(token, table, size_bytes_max=MESSAGE_BYTES_MAX)
             version, shards = reader.integer(), reader.integer(SHARDS_MAX)

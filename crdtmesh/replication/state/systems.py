@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from crdtmesh.common.entry_keys import MESH_SYSTEM, key_text
 from crdtmesh.crdts.core.base import Predecessors
 from crdtmesh.crdts.core.clock import HybridClock
-from crdtmesh.crdts.core.dots import REPLICA_ID_BYTES, ReplicaTable
+from crdtmesh.crdts.core.dots import REPLICA_CAPACITY_MAX, REPLICA_ID_BYTES, ReplicaTable
 from crdtmesh.replication.errors import BatchInvalid, LimitExceeded, shown
 from crdtmesh.replication.options import (
     DIGEST_BYTES,
@@ -139,7 +139,7 @@ class System:
         keeps_deleted: bool,
     ) -> None:
         self.name: Final = checked_system(name)
-        self.table: Final = ReplicaTable()
+        self.table: Final = ReplicaTable(REPLICA_CAPACITY_MAX)
         self.predecessors: Predecessors | None = None
         self.bases: Final = BaseTree(self.table, shards)
         self._clock = clock

@@ -65,3 +65,15 @@ def test_starts_that_write_nothing_use_no_replica_ids() -> None:
         mesh.restart("a")
         compact(mesh)
     assert before == mesh["a"].replica.summary()
+
+
+def test_system_stays_usable_beyond_65_535_replica_ids() -> None:
+    mesh = aged("a")
+    table = mesh.shard("a", STOCK).table
+    for number in range(1 << 16):
+        table.intern(number.to_bytes(16, "big"))
+    for _ in range(2):
+        mesh["a"].replica.renew_replica_id(mesh.rng.randbytes(16))
+        mesh.update("a", STOCK, increment())
+    assert accepts(mesh, "a", compact(mesh)["a"].replica.token(STOCK))
+    assert RUNS + 2 == mesh.value("a", STOCK)
