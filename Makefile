@@ -7,7 +7,7 @@ USABLE := $(VENV)/.usable
 DEVELOPMENT := '.[dev,uvloop,text]'
 
 .PHONY: install help trial demo setup test test-all lint proto reference docs constraints wheel wheels \
-	test-random test-deep test-nightly fuzz e2e figures clean
+	test-random test-deep test-nightly seeds fuzz e2e figures clean
 
 define make_venv
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name it with make PYTHON=..."; exit 1; }
@@ -99,8 +99,11 @@ e2e: setup  ## real nodes on 3, 5 and 9 hosts under faults, over an hour; CELLS=
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m tests.hosts.years)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/e2e/rolling_release.py)
 	$(if $(CELLS)$(BUDGET),,$(BIN)/python -m pytest tests/stores/scenarios.py)
-	$(if $(CELLS)$(BUDGET),,scripts/kubernetes_programs.sh && $(BIN)/python -m tests.kubernetes lifecycle hosts faults rendered manifests)
+	$(if $(CELLS)$(BUDGET),,scripts/kubernetes_programs.sh && $(BIN)/python -m tests.kubernetes lifecycle hosts faults corrections restore rendered manifests)
 	$(BIN)/python -m tests.hosts --json --results .e2e.jsonl $(if $(CELLS),--only '$(CELLS)') $(if $(BUDGET),--budget $(BUDGET))
+
+seeds: setup  ## fresh simulator seeds on compiled cores, 15 minutes; FIRST=300001
+	$(BIN)/python scripts/compiled.py -m simulations fresh $(if $(BUDGET),--budget $(BUDGET)) $(if $(FIRST),--first $(FIRST))
 
 test-nightly: setup  ## 2,000 simulator seeds and all planted bugs, several hours; SEEDS=1:200
 	$(BIN)/python -m simulations run --seeds $(or $(SEEDS),1:2000) --require-all --resume .nightly.jsonl --json $(if $(BUDGET),--budget $(BUDGET))

@@ -18,6 +18,7 @@ from simulations.membership.commands import COMMANDS
 from simulations.pictures.show import show
 from simulations.planted.detection import detection_command
 from simulations.planted.mutations import BUGS, TRIES, as_dict, try_all
+from simulations.runs.fresh import TRACES, fresh_command
 from simulations.runs.pace import pace_command
 from simulations.runs.ranges import RangeOptions, Runner, run_range
 from simulations.runs.record import record_command
@@ -29,7 +30,6 @@ from simulations.runs.workers import WorkerOptions, cores, run_seeds
 
 EXIT_FAILURES: Final = 1
 EXIT_INTERRUPTED: Final = 130
-DEFAULT_TRACES: Final = Path("simulation-traces")
 
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)
 _FOLDER: Final = click.Path(file_okay=False, path_type=Path)
@@ -56,7 +56,7 @@ def main() -> None:
 @click.option("--budget", type=click.FloatRange(min=0), default=None, help="Start no new seed after this many seconds.")
 @click.option("--resume", type=_FILE, default=None, help="Keep results in this file, and resume from its contents.")
 @click.option("--repeat-every", type=click.IntRange(min=0), default=10, show_default=True, help=_REPEAT_HELP)
-@click.option("--traces", type=_FOLDER, default=DEFAULT_TRACES, show_default=True, help="Where failing seeds go.")
+@click.option("--traces", type=_FOLDER, default=TRACES, show_default=True, help="Where failing seeds go.")
 @click.option("--require-all", is_flag=True, help=_REQUIRE_HELP)
 @click.option("--save-traces", is_flag=True, help="Write the traces of all seeds, not only of those that fail.")
 @click.option("--trace", is_flag=True, help="Print the parameters and everything that happens; one process.")
@@ -122,7 +122,7 @@ def mutations(names: tuple[str, ...], tries: int, jobs: int | None, *, as_json: 
         sys.exit(EXIT_FAILURES)
 
 
-for command in (*COMMANDS, detection_command, pace_command, record_command, show):
+for command in (*COMMANDS, detection_command, fresh_command, pace_command, record_command, show):
     main.add_command(command)
 
 

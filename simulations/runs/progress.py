@@ -19,11 +19,11 @@ class SeedProgress:
     """Shows progress while it is open.
 
     Args:
-        total: the number of seeds to run.
+        total: the number of seeds to run; None if a time limit decides it.
         clock_s: returns the real time in seconds.
     """
 
-    def __init__(self, total: int, *, clock_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, total: int | None, *, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._total = total
         self._done = 0
         self._clock_s = clock_s
@@ -65,8 +65,11 @@ class SeedProgress:
         self._done += 1
         if self._bar is not None and self._task is not None:
             self._bar.update(self._task, completed=self._done, description=self._text(report))
-        elif self._clock_s() - self._reported_s >= LINES_EVERY_S and self._done < self._total:
+        elif self._clock_s() - self._reported_s >= LINES_EVERY_S and self._done != self._total:
             self._reported_s = self._clock_s()
+            if self._total is None:
+                click.echo(f"{self._done} seeds, {self._text(report)}", err=True)
+                return
             left_min = (self._total - self._done) / self.per_minute
             click.echo(f"{self._done}/{self._total} seeds, {self._text(report)}, {left_min:.0f} min left", err=True)
 

@@ -32,12 +32,14 @@ class RangeOptions:
         worker_options: the extra work for each seed.
         until_failure: start no more seeds after one has failed.
         budget_s: start no more seeds after this many real seconds; None for no limit.
+        is_open_ended: only the budget is meant to end the range, so its length is not shown.
     """
 
     jobs: int
     worker_options: WorkerOptions = field(default_factory=WorkerOptions)
     until_failure: bool = False
     budget_s: float | None = None
+    is_open_ended: bool = False
 
 
 def run_range(
@@ -77,7 +79,7 @@ def run_range(
         return not is_late and not (how.until_failure and report.failed)
 
     is_interrupted = False
-    with SeedProgress(len(left), clock_s=clock_s) as progress:
+    with SeedProgress(None if how.is_open_ended else len(left), clock_s=clock_s) as progress:
         try:
             for result in runner(left, may_begin):
                 report.add(result)
@@ -88,7 +90,7 @@ def run_range(
         except KeyboardInterrupt:
             is_interrupted = True
     click.echo(progress.summary(how.jobs), err=True)
-    if report.seeds < len(seeds):
+    if report.seeds < len(seeds) and not how.is_open_ended:
         why = "interrupted" if is_interrupted else "stopped"
         again = ", the same command resumes from here" if result_file is not None else ""
         click.echo(f"{why} after {report.seeds} of {len(seeds)} seeds{again}", err=True)

@@ -18,6 +18,7 @@ from simulations.runs.report import Report
 from simulations.runs.results import ROOT, Origin, ResultFile, merge, origin
 from simulations.runs.run import RunOptions
 from simulations.runs.seed_range import SeedRange
+from simulations.runs.small_plans import SIZES
 from simulations.runs.workers import WorkerOptions, cores, run_seeds
 
 RECORD: Final = Path("tests", "simulation", "record.json")
@@ -50,7 +51,12 @@ def record_of(seeds: Sequence[int], found: Origin, report: Report) -> dict[str, 
         raise Incomplete(f"{report.seeds} of {len(seeds)} seeds are done; the same command resumes from here")
     if not found.is_clean:
         raise Incomplete("these runs used uncommitted code; commit it and run them again")
-    options = {"seconds": found.options.seconds, "nodes": found.options.nodes, "actors": found.options.actors}
+    options: dict[str, object] = {
+        "seconds": found.options.seconds,
+        "nodes": found.options.nodes,
+        "actors": found.options.actors,
+    }
+    options["size"] = found.options.size
     head = {"commit": found.commit, "sources": found.sources, "first_seed": seeds[0], "last_seed": seeds[-1]}
     return head | {"options": options} | report.as_dict()
 
@@ -89,6 +95,7 @@ def as_markdown(record: Mapping[str, Any]) -> str:
     ]
     again = f"python -m simulations record --seeds {record['first_seed']}:{record['last_seed']}"
     again += " --actors" if record["options"].get("actors") else ""
+    again += f" --size {record['options'].get('size', 'full')}"
     parts = [
         "## Record of the simulator\n",
         f"`{again}` wrote this record at commit `{record['commit']}`.",
@@ -145,6 +152,7 @@ _FILE: Final = click.Path(dir_okay=False, path_type=Path)
 @click.command(name="record")
 @click.option("--seeds", type=SeedRange(), default="1:2000", show_default=True, help="Seeds, both ends included.")
 @click.option("--actors", is_flag=True, help="With single-activation actors and durable calls.")
+@click.option("--size", type=click.Choice(SIZES), default="mixed", show_default=True, help="Size of the plans.")
 @click.option("--jobs", type=click.IntRange(min=1), default=None, help="Processes; one for each core by default.")
 @click.option("--state", type=_FILE, default="simulation-record.jsonl", show_default=True, help="Results so far.")
 @click.option("--budget", type=click.FloatRange(min=0), default=None, help="Start no new seed after this many seconds.")
@@ -154,6 +162,7 @@ def record_command(
     *,
     seeds: range,
     actors: bool,
+    size: str,
     jobs: int | None,
     state: Path,
     budget: float | None,
@@ -169,7 +178,8 @@ def record_command(
     try:
         worker_options = WorkerOptions(repeat_every=max(1, len(seeds) // REPEATED), traces=traces)
         how = RangeOptions(jobs=jobs or cores(), worker_options=worker_options, budget_s=budget)
-        found, report = _merged(seeds, merged) if merged else _run(seeds, RunOptions(actors=actors), state, how)
+        options = RunOptions(actors=actors, size=size)
+        found, report = _merged(seeds, merged) if merged else _run(seeds, options, state, how)
         record = record_of(seeds, found, report)
         write_record(ROOT, record)
     except Incomplete as error:

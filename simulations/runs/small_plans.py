@@ -16,7 +16,7 @@ SIZES: Final = ("full", "small", "mixed")
 SECONDS: Final = 20.0
 NODES: Final = 3
 
-FULL_EVERY: Final = 41
+FULL_EVERY: Final = 101
 """In a mixed range, the multiples of this number get a full plan. It is a prime, so reruns sample both sizes."""
 
 WORKLOADS: Final = ("crdts", "state", "blackbox", "flows", "messages", "jobs", "stock")
