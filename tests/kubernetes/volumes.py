@@ -22,11 +22,15 @@ async def entries(plane: ControlPlane, namespace: str, plural: str, name: str) -
 
 
 async def provision(plane: ControlPlane) -> None:
-    """Creates a volume for each claim, as a storage driver does."""
+    """Creates a volume for each claim whose storage class exists, as a storage driver does."""
     async for kind, claim in plane.watch("/api/v1/persistentvolumeclaims"):
+        class_name = claim["spec"].get("storageClassName", "")
+        if class_name and await plane.get(f"/apis/storage.k8s.io/v1/storageclasses/{class_name}") is None:
+            continue
         if kind == "ADDED":
             metadata = claim["metadata"]
             spec = {
+                "storageClassName": class_name,
                 "capacity": claim["spec"]["resources"]["requests"],
                 "accessModes": claim["spec"]["accessModes"],
                 "hostPath": {"path": str(plane.folder / "volumes" / metadata["uid"])},

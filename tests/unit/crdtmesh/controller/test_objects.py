@@ -149,3 +149,24 @@ def test_controller_has_no_wildcard_rights_and_cannot_delete_data_or_list_secret
         ("namespaces", "delete"),
         ("persistentvolumeclaims", "delete"),
     }
+
+
+def test_shared_volumes_do_not_hide_the_folder_of_the_application() -> None:
+    (application,) = pod_of(host(annotations={"grpc-include-protos-path": "/app/protos"}))["containers"]
+    assert ["/app/protos"] == [mount["mountPath"] for mount in application["volumeMounts"]]
+
+    with pytest.raises(Rejected, match="a volume at /app would hide"):
+        pod_of(host(annotations={"sidecar-uds-enabled": "true", "sidecar-uds-socket-path": "/app/node.sock"}))
+
+
+def test_host_sets_the_metadata_account_and_user_of_its_pods_but_not_their_selectors() -> None:
+    given = {"labels": {"a": "b"}, "annotations": {"c": "d"}, "serviceAccountName": "own"}
+    template = objects_of(host(pod={**given, "securityContext": {"fsGroup": 7}}))["StatefulSet"]["spec"]["template"]
+
+    assert "b" == template["metadata"]["labels"]["a"]
+    assert "d" == template["metadata"]["annotations"]["c"]
+    assert "own" == template["spec"]["serviceAccountName"]
+    assert 7 == template["spec"]["securityContext"]["fsGroup"]
+    assert template["spec"]["securityContext"]["runAsNonRoot"]
+    with pytest.raises(Rejected, match="set by the controller"):
+        pod_of(host(pod={"labels": {names.HOST_LABEL: "other"}}))

@@ -121,3 +121,14 @@ def test_password_that_looks_like_a_number_or_boolean_is_kept_as_written(tmp_pat
     plain, quoted = (render(given % text, "--secrets", str(tmp_path)) for text in (password, f"'{password}'"))
 
     assert (0, quoted.stdout) == (plain.exit_code, plain.stdout)
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [(SHOP + SHOP, "line 7: the key 'apiVersion' appears twice"), ('{"kind": 1, "kind": 2}', "'kind' appears twice")],
+)
+def test_duplicate_key_is_refused(given: str, message: str) -> None:
+    ran = render(given)
+
+    assert 0 != ran.exit_code
+    assert message in ran.output

@@ -291,3 +291,16 @@ def test_rollout_waits_for_a_new_application_that_has_registered_no_actors(stead
     new = Pod(name="shop-1", is_ready=True, is_node_ready=True, steady_s=steady_s, node=report)
 
     assert goes_on is (decide([HostSize("shop", 2, 2)], [old, new], voters, VoterPlan(voters)).step is not None)
+
+
+@pytest.mark.parametrize(("voters_of_last_pod", "replicas"), [({"shop-3"}, 4), ({"shop-0", "shop-1", "shop-2"}, 3)])
+def test_pod_is_scaled_away_only_if_it_can_hand_its_writes_to_a_voter(voters_of_last_pod: set, replicas: int) -> None:
+    voters = ("shop-0", "shop-1", "shop-2")
+    pods = []
+    for name, known in {**dict.fromkeys(voters, voters), "shop-3": voters_of_last_pod}.items():
+        report = NodeReport(voters=frozenset(known), votes=name in voters, expected_nodes=3, uptime_s=60, hosts=1)
+        pods.append(Pod(name=name, is_ready=True, is_node_ready=True, steady_s=60, node=report))
+
+    decision = decide([HostSize("shop", 3, 4)], pods, [pod.name for pod in pods], VoterPlan(voters))
+
+    assert {"shop": replicas} == decision.replicas
